@@ -21,6 +21,7 @@ mod pipelines;
 mod quotas;
 pub(crate) mod recodex;
 pub(crate) mod retention;
+mod runs;
 mod schedules;
 mod secrets;
 mod sharded_map;
@@ -88,6 +89,7 @@ pub struct Ledger {
     pub(crate) own_names: Arc<BTreeSet<String>>,
     pub(crate) secrets: secrets::Secrets,
     pub(crate) gateways: GatewaySessions,
+    pub(crate) runs: BTreeMap<NodeId, protocol::runs::RunId>,
     pub(crate) facts: RecentFacts,
     pub(crate) open: bool,
     pub(crate) level: u16,

@@ -117,8 +117,8 @@ pub const RECOVERIES: u32 = 1_000;
 pub const USAGE_MONTHS: usize = 24;
 /// Submitters with sums of their own in one month.
 pub const USAGE_NAMES: usize = 2_000;
-/// Checkpoints of its own ledger that a leader keeps for comparing the digests of others.
-pub const CHECKPOINTS: usize = 64;
+/// Nodes whose newest run is recorded. At this number, those that are no members any more are dropped.
+pub const RUNS: usize = 2 * limits::MEMBERS;
 /// Leadership transfers that wait for a suitable voter. Above it, the oldest is refused.
 pub const TRANSFERS: usize = 16;
 /// Most jobs in a tick that are queued because their time has come or others have ended, and most that expire. Also most jobs in

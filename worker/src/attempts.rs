@@ -170,7 +170,7 @@ impl Worker {
             ToNode::Settled { attempt, .. } => self.on_settled(attempt),
             ToNode::Pending { results, .. } => self.on_pending(&results),
             ToNode::Recall { attempts } => self.on_recall(&attempts),
-            ToNode::Forwarded { .. } | ToNode::Diverged { .. } | ToNode::Transferring => {}
+            ToNode::Forwarded { .. } | ToNode::Diverged { .. } | ToNode::Transferring | ToNode::OldDisk => {}
         }
     }
 

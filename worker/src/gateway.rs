@@ -47,6 +47,8 @@ pub enum GatewayAction {
         /// The outcome.
         outcome: RequestOutcome,
     },
+    /// An answer was made for another request with the same number, so this process has gone back to a snapshot of its memory.
+    WrongAnswer,
 }
 
 #[derive(Clone, Debug)]
@@ -74,6 +76,8 @@ impl OpenRequest {
 pub struct Gateway {
     open: BTreeMap<u64, OpenRequest>,
     open_bytes: usize,
+    /// The number before the first request.
+    base: u64,
     last_number: u64,
     leader: Option<NodeId>,
     window: SendWindow<u64>,
@@ -86,10 +90,22 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// Creates a gateway without open requests. Request numbers start again with each run.
+    /// Creates a gateway without open requests.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Sets the number before the first request. It differs between runs, so that none gets the recorded answers of another.
+    #[must_use]
+    pub fn with_base(self, base: u64) -> Self {
+        Self { base, last_number: base, ..self }
+    }
+
+    /// Whether a request of this gateway has had this number.
+    #[must_use]
+    pub fn has_used(&self, number: u64) -> bool {
+        self.base < number && number <= self.last_number
     }
 
     /// Sets a rule to break.
@@ -163,6 +179,10 @@ impl Gateway {
             open.resend =
                 if open.bytes < LARGE_BYTES { Resend::NextTick } else { Resend::Timer { left_ms: 0 } };
             open.sent_to = None;
+            return;
+        }
+        if !open.request.fits(&answer) && !Mutant::TakesAnyAnswer.is(self.mutant) {
+            self.outputs.push(GatewayAction::WrongAnswer);
             return;
         }
         self.has_late_answer |= open.timer.is_late();

@@ -84,6 +84,7 @@ impl NodeCore {
         let tick_ms = self.settings.master.tick_ms;
         master.announce(&self.ledger, self.unled_ms.map(|passed_ms| passed_ms.saturating_add(tick_ms)));
         self.master = Some(master);
+        self.sessions.clear();
         self.links.mark_changed();
         self.set_summary(None);
         self.outputs.push(Output::Promoted { term });
@@ -131,6 +132,7 @@ impl NodeCore {
                 }
                 Effect::Decided { origin, answer, .. } => {
                     if origin.gateway == me && origin.boot == self.settings.member.boot {
+                        self.check_own_request(origin.number);
                         self.gateway.on_answer(origin.number, answer.clone());
                     }
                 }
@@ -142,9 +144,6 @@ impl NodeCore {
         }
         if let Some(checkpoint) = passed {
             self.worker.on_checkpoint(checkpoint);
-            if let Some(master) = &mut self.master {
-                master.on_checkpoint(checkpoint);
-            }
         }
     }
 
@@ -183,6 +182,9 @@ impl NodeCore {
     fn on_fact(&mut self, fact: &Fact) {
         if let FactKind::Drained { .. } | FactKind::Left { .. } = &fact.kind {
             self.update_draining();
+        }
+        if let (FactKind::Joined { node, .. }, Some(master)) = (&fact.kind, &mut self.master) {
+            master.record_run(&self.ledger, *node);
         }
         if let FactKind::Upgraded { .. } = &fact.kind {
             self.links.mark_changed();

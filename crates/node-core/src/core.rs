@@ -32,8 +32,6 @@ const TRANSFER_INTERVAL_MS: u64 = 1_000;
 
 /// Workers without a leader ask to join again within so much time for each member.
 const REJOIN_SPREAD_MS: u64 = 200;
-/// A session number has the node's boot number in its upper bits, and a counter in this many lower bits.
-const SESSION_BITS: u32 = 32;
 
 /// The state machines of one node. Created in each run from the data on disk; dropped by `/stop`.
 pub struct NodeCore {
@@ -144,7 +142,7 @@ impl NodeCore {
             (SnapshotMeta::initial(PeerId(settings.founder.0)), Ledger::with_mutant(settings.mutant))
         });
         let restored = InitialState { base, hard, entries };
-        let salt = mix(settings.member.id.0 ^ mix(settings.member.boot.0));
+        let salt = mix(settings.member.id.0 ^ mix(settings.member.boot.0 ^ settings.run().session_base()));
         let mut core = Self {
             consensus: Consensus::open(config, restored)?,
             ledger: ledger.replace_limits(settings.ledger_limits),
@@ -158,11 +156,11 @@ impl NodeCore {
                     settings.recodex_timeout_ms,
                     settings.master.policy == master::Policy::Multi,
                 ),
-            gateway: Gateway::new().with_mutant(settings.mutant),
+            gateway: settings.new_gateway(),
             reads: PendingReads::new(salt),
             following: None,
             // Session numbers of earlier runs are never used again, so their messages are not mistaken for new ones.
-            last_session: settings.member.boot.0 << SESSION_BITS,
+            last_session: settings.run().session_base(),
             sessions: BTreeMap::new(),
             local_messages: VecDeque::new(),
             proposed: VecDeque::new(),
@@ -401,6 +399,7 @@ impl NodeCore {
         for context in due.retry {
             self.request_quorum_read(context);
         }
+        self.check_own_past();
         self.join();
         self.send_restart_requests();
         self.match_unknown_jobs();
@@ -439,10 +438,11 @@ impl NodeCore {
             self.unled_ms = Some(0);
         }
         self.links.on_message(NodeId(message.from().0));
+        self.check_rival_leader(&message);
         self.exchange_keep_alives(&message);
         // Other invalid or late messages are dropped. They do not change the engine, and peers repeat their messages.
         if let Err(error @ consensus::Error::BeyondLog { .. }) = self.consensus.step(message) {
-            self.outputs.push(Output::Fatal(error.to_string()));
+            self.stop_with_old_disk(&error.to_string());
         }
         self.update_outside();
     }

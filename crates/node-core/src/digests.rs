@@ -2,11 +2,13 @@
 
 use std::collections::VecDeque;
 
-use protocol::LedgerCheckpoint;
+use protocol::{Envelope, LedgerCheckpoint, ToMaster};
+
+use crate::core::NodeCore;
 
 /// Number of entries whose digests are kept: some seconds under load, 256 KiB.
 const KEPT: usize = 16_384;
-/// Members compare their ledgers once per this many entries.
+/// Below [`protocol::level::DIGEST_LEVEL`], members compare their ledgers once per this many entries.
 const CHECKPOINT_ENTRIES: u64 = 1_000;
 
 /// The recent digests.
@@ -46,6 +48,39 @@ impl LedgerDigests {
     pub(crate) fn at(&self, index: u64) -> Option<u64> {
         let after = self.recent.partition_point(|(known, _)| *known <= index);
         self.recent.get(after.checked_sub(1)?).map(|(_, digest)| *digest)
+    }
+}
+
+impl NodeCore {
+    /// The digest for a report. `None` if the ledger is empty.
+    pub(crate) fn present_digest(&self) -> Option<LedgerCheckpoint> {
+        let index = self.ledger.applied();
+        (index > 0).then(|| LedgerCheckpoint { index, digest: self.ledger.digest() })
+    }
+
+    /// As the leader, compares the digest in a report with its own. Returns true if the sender has to stop, and so must get no job.
+    pub(crate) fn refuse_diverged(&mut self, envelope: &Envelope<ToMaster>) -> bool {
+        let (ToMaster::Report(report) | ToMaster::ReportWithLedger(report, _)) = &envelope.body else {
+            return false;
+        };
+        let Some(theirs) = report.checkpoint else { return false };
+        let Some(is_equal) = self.has_digest(theirs) else { return false };
+        let is_member = self.ledger.member(envelope.from).is_some();
+        let Some(master) = self.master.as_mut().filter(|_| is_member) else { return false };
+        if is_equal {
+            master.on_equal_ledger(envelope.from, theirs.index);
+            return false;
+        }
+        master.on_other_ledger(envelope.from, theirs.index)
+    }
+
+    /// Whether this leader's ledger had this digest. `None` if it does not know yet, or not any more.
+    fn has_digest(&self, theirs: LedgerCheckpoint) -> Option<bool> {
+        if theirs.index <= self.ledger.applied() {
+            return Some(self.digests.at(theirs.index)? == theirs.digest);
+        }
+        // A leader's log has every entry that was ever applied, unless its disk has gone back.
+        (theirs.index > self.consensus.status().last_index).then_some(false)
     }
 }
 

@@ -30,6 +30,7 @@ mod ephemeral;
 mod leadership;
 mod links;
 mod messages;
+mod old_disk;
 mod payloads;
 mod replica;
 mod requests;
@@ -58,6 +59,8 @@ pub use worker::{AnswerTimeouts, AttachedAction, HandedAttempts, MissingResource
 pub struct CoreSettings {
     /// This node as a member: id, boot number, name and addresses. The ledger assigns its member number.
     pub member: Member,
+    /// A random number that is new at each start: see [`protocol::runs::RunId`].
+    pub nonce: u32,
     /// This node is never a replica, and has itself removed from the members when it exits.
     pub is_ephemeral: bool,
     /// The node that founded the cluster: the only voter at the start of every log.
@@ -323,6 +326,8 @@ pub enum Output {
     Retired(Box<Ledger>),
     /// The cluster refused this node: the process must report the reason and exit.
     NotAdmitted(Refusal),
+    /// This node's disk is out of date or has another history. The node must stop, and not start from that disk again.
+    NeedsRepair(String),
     /// This node must stop, because its ledger would diverge from the others.
     Fatal(String),
 }

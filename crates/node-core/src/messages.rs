@@ -85,6 +85,9 @@ impl NodeCore {
             }
             return;
         }
+        if self.refuse_superseded(&envelope) {
+            return;
+        }
         let known = self.sessions.get(&from).copied();
         if known.is_some_and(|known| (boot, session) < known) {
             return;
@@ -102,12 +105,13 @@ impl NodeCore {
             }
             self.sessions.insert(from, (boot, session));
         }
-        if self.refuse_unproven_run(&envelope) {
+        if self.refuse_unproven_run(&envelope) || self.refuse_diverged(&envelope) {
             return;
         }
         self.acknowledge_early(&envelope);
         if let Some(master) = &mut self.master {
             master.on_message(&self.ledger, from, boot, session, envelope.body);
+            master.record_run(&self.ledger, from);
         }
     }
 
@@ -134,9 +138,10 @@ impl NodeCore {
 
     /// Stops this node, because its ledger has diverged from that of a majority.
     pub(crate) fn stop_diverged(&mut self, index: u64) {
-        self.outputs.push(Output::Fatal(format!(
+        self.outputs.push(Output::NeedsRepair(format!(
             "at index {index} this node's ledger differs from that of a majority: keep its folder for a look, and start it \
-             with an empty one"
+             with an empty one. But if the others have gone back to a snapshot, only this folder has the jobs since then: \
+             a repair gives them up, and `understudy recover` from this folder keeps them"
         )));
     }
 
@@ -169,6 +174,7 @@ impl NodeCore {
             ToNode::Expected(answered) => self.on_report_answer(answered, None),
             ToNode::ExpectedWithSummary(answered, summary) => self.on_report_answer(answered, Some(*summary)),
             ToNode::Diverged { index } => self.stop_diverged(index),
+            ToNode::OldDisk => self.stop_superseded(),
             ToNode::Transferring => {
                 self.leader_silent_ms = 0;
                 self.note_transfer();

@@ -95,6 +95,9 @@ impl NodeCore {
                     } else {
                         self.settings.master.retention.add_to(&mut report.offer);
                     }
+                    if self.level() >= protocol::level::DIGEST_LEVEL {
+                        report.checkpoint = self.present_digest();
+                    }
                     self.before_report(report.number);
                     self.send_to_leader(match self.ledger_status() {
                         Some(status) => ToMaster::ReportWithLedger(report, status),
@@ -110,6 +113,7 @@ impl NodeCore {
         for action in self.gateway.drain() {
             match action {
                 GatewayAction::Send(body) => self.send_to_leader(body),
+                GatewayAction::WrongAnswer => self.stop_superseded(),
                 GatewayAction::Reply { request_id: JOIN_REQUEST_ID, outcome } => {
                     self.on_join_outcome(outcome)
                 }

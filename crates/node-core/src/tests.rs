@@ -12,6 +12,7 @@ const WALL_MS: u64 = 1_700_000_000_000;
 fn settings() -> CoreSettings {
     let address = |port: u16| format!("127.0.0.1:{port}");
     CoreSettings {
+        nonce: 1,
         is_ephemeral: false,
         member: Member {
             id: NodeId(1),

@@ -202,8 +202,8 @@ impl Driver {
         Ok(driver)
     }
 
-    pub(crate) fn core_settings(&self, identity: Identity, boot: Boot) -> node_core::CoreSettings {
-        core_settings(self.me.clone(), &self.settings, identity, boot)
+    pub(crate) fn core_settings(&self, identity: Identity, nonce: u32) -> node_core::CoreSettings {
+        core_settings(self.me.clone(), &self.settings, identity, nonce)
     }
 
     /// Starts the job history and the names of members with the ledger that was read from disk.
@@ -330,6 +330,9 @@ impl Driver {
                 Output::ReadLost { request_id } => drop(self.replies.take_view(request_id)),
                 Output::NotAdmitted(refusal) => {
                     return Err(NodeError::NotAdmitted(membership::describe_refusal(&refusal)));
+                }
+                Output::NeedsRepair(why) => {
+                    return Err(crate::home::end_until_repaired(&self.settings, self.identity, why));
                 }
                 Output::Fatal(text) => return Err(NodeError::Fatal(text)),
                 Output::Resolve(group, wall_ms) => self.unresolved.add(group, wall_ms),

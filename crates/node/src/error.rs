@@ -44,6 +44,18 @@ pub enum NodeError {
     /// An ephemeral node was started on the data of a replica, which may be a voter.
     #[error("the data folder {} belongs to a replica; --ephemeral needs an empty one", .0.display())]
     EphemeralReplica(std::path::PathBuf),
+    /// The data folder has gone back to an earlier state, or has another history than the cluster.
+    #[error(
+        "stopping this node: {why}. If the cluster has a leader without this node, run `understudy repair --data {} --yes`, and \
+         start the node as that says. If not, and no other voter can be started: `understudy recover --help`",
+        .folder.display()
+    )]
+    NeedsRepair {
+        /// How the node has noticed.
+        why: String,
+        /// The data folder.
+        folder: std::path::PathBuf,
+    },
     /// This node's state would diverge from the others' if it continued.
     #[error("stopping this node: {0}")]
     Fatal(String),

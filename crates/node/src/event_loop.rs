@@ -102,7 +102,9 @@ impl EventLoop {
         let quiet_index = recovered.hard.map_or(0, |hard| hard.commit).max(snapshot_index);
         let start = DriverStart { members, quiet_index, history, is_worker, handover };
         let mut driver = Driver::open(context, handle, identity, boot, senders, start)?;
-        let core_settings = driver.core_settings(identity, boot);
+        let nonce =
+            system::random_u64().map_err(|error| system::StepError::new("starting the node", error))?;
+        let core_settings = driver.core_settings(identity, nonce as u32);
         let core = NodeCore::open_from(core_settings, snapshot, recovered.hard, recovered.entries)?;
         driver.begin_history(core.ledger());
         driver.keep_encoder(recovered.encoder);

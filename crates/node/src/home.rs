@@ -4,9 +4,10 @@ use std::net::IpAddr;
 
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use protocol::copies::Home;
-use storage::{Identity, MachineNote};
+use storage::{Identity, MachineNote, RepairNote};
 use system::StepError;
 
+use crate::error::NodeError;
 use crate::own_address::Guess;
 use crate::settings::Settings;
 
@@ -59,6 +60,24 @@ pub(crate) fn remember(settings: &Settings, identity: Identity) {
 /// original in a restart. Blocks.
 pub(crate) fn remember_refusal(settings: &Settings, identity: Identity, told_by: &str) {
     write_note(settings, identity, MachineNote::Copy { told_by: told_by.to_owned() });
+}
+
+/// Marks the folder, and returns the error with which the node ends. Without the mark, a service would start the node again and again,
+/// until a new boot number hid what it has forgotten, or the leader had overwritten its history. Blocks.
+pub(crate) fn end_until_repaired(settings: &Settings, identity: Identity, why: String) -> NodeError {
+    let note = RepairNote { identity, why };
+    if let Err(error) = note.write(&settings.data) {
+        tracing::warn!(name: "machine", "{error}; the next start may not notice that this folder needs a repair");
+    }
+    NodeError::NeedsRepair { why: note.why, folder: settings.data.clone() }
+}
+
+/// Refuses a folder with that mark.
+pub(crate) fn check_repaired(settings: &Settings, identity: Identity) -> Result<(), NodeError> {
+    match RepairNote::read(&settings.data, identity)? {
+        Some(note) => Err(NodeError::NeedsRepair { why: note.why, folder: settings.data.clone() }),
+        None => Ok(()),
+    }
 }
 
 /// How a copy becomes a new node of the cluster that has a member at the address `member`.

@@ -166,6 +166,7 @@ impl Lifecycle {
                 (folder, identity, boot, (None, recovered), members)
             }
             LoadedState::Member(mut folder, identity, boot, recovered) => {
+                crate::home::check_repaired(&self.context.settings, identity)?;
                 crate::home::check(&self.context.settings, identity)?;
                 let state = (folder.take_snapshot(), recovered);
                 if self.context.settings.ephemeral && (state.0.is_some() || !state.1.entries.is_empty()) {

@@ -97,6 +97,18 @@ mutants! {
     AdmitsCopy,
     /// A data folder starts with a new guessed address on another machine.
     FollowsCopy,
+    /// Each run numbers its requests from 1.
+    RepeatsRequestNumbers,
+    /// A gateway passes on an answer that names another job than its request.
+    TakesAnyAnswer,
+    /// A leader does not record the runs of members.
+    RecordsNoRun,
+    /// A leader accepts the messages of a run that has been superseded.
+    HearsOldDisk,
+    /// A node does not look for its own forgotten runs and requests in the ledger.
+    IgnoresOwnPast,
+    /// The machine of `init` founds another cluster when its disk is empty.
+    FoundsAgain,
     /// A follower does not count the bytes of an entry as a sign of its leader.
     IgnoresArrivingEntry,
     /// A follower answers no heartbeat while it writes a large entry.

@@ -164,6 +164,8 @@ codes! {
     FailingNode "failing-node",
     /// A node without a leader advertises an address that its machine does not have.
     AddressMissing "address-missing",
+    /// A node has other jobs or results than the leader.
+    DataDiffers "data-differs",
 }
 
 impl WarningCode {

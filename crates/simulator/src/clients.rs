@@ -347,6 +347,7 @@ impl World<'_> {
     ) -> CheckResult {
         match outcome {
             RequestOutcome::Answer(Answer::Accepted { job, replayed }) => {
+                self.checker.names_its_job(job, requested)?;
                 let same = self.checker.requests.get(&job).is_some_and(|first| first.misuse == wanted.misuse);
                 must(same, "key_is_one_job", || {
                     format!("another request than {requested} got {job} under {:?}", wanted.key)

@@ -68,7 +68,7 @@ impl World<'_> {
 
     /// Returns true if this node's disk may be lost for good: the other voters must still form a majority. Returns false while
     /// that is unknown, because there is no leader or a membership change is in progress.
-    fn may_lose(&self, host: usize) -> bool {
+    pub(crate) fn may_lose(&self, host: usize) -> bool {
         let leading = self.leader().and_then(|leader| self.nodes[leader].running.as_ref());
         let Some(status) = leading.map(|running| running.core.status()) else { return false };
         let here = |id: u64| self.nodes.iter().any(|node| node.id.0 == id && !node.disk.damaged);
@@ -127,7 +127,7 @@ impl World<'_> {
     }
 
     /// Replaces the node by a new one. The name of a voter stays reserved, so its successor gets another one.
-    fn renew(&mut self, host: usize) {
+    pub(crate) fn renew(&mut self, host: usize) {
         let id = self.nodes[host].id.0;
         let votes = |running: &crate::node::RunningNode| {
             running.core.status().voters.iter().any(|voter| voter.0 == id)

@@ -22,6 +22,7 @@ impl World<'_> {
             self.settle_replicas()?;
             self.settle(CONVERGE_US)?;
         }
+        self.revert_disks()?;
         self.check_failing_node()?;
         self.contend()?;
         for host in 0..self.nodes.len() {
@@ -33,7 +34,7 @@ impl World<'_> {
 
     /// `queue_moves`: without faults and within a limited time, the nodes agree, every request is answered, and every job in the
     /// ledger has ended.
-    fn settle(&mut self, within_us: u64) -> CheckResult {
+    pub(crate) fn settle(&mut self, within_us: u64) -> CheckResult {
         let until_us = self.now_us + within_us;
         loop {
             self.run(self.now_us + CHECK_US)?;

@@ -64,7 +64,7 @@ impl World<'_> {
             RequestOutcome::Answer(
                 Answer::AllAccepted { first: accepted, .. } | Answer::Accepted { job: accepted, .. },
             ) => {
-                must(*accepted == first, "key_is_one_job", || {
+                must(*accepted == first, "ack_names_its_job", || {
                     format!("{accepted} was accepted for {first}")
                 })?;
                 first

@@ -230,6 +230,18 @@ impl InvariantChecker {
         })
     }
 
+    /// `ack_names_its_job`: an acknowledgement names the job that was sent, or an earlier one with its key or its evaluation's id.
+    pub(crate) fn names_its_job(&self, job: JobId, requested: JobId) -> CheckResult {
+        let name_of = |job| {
+            let request = self.requests.get(&job)?;
+            request.key.as_ref().or(request.evaluation.as_ref())
+        };
+        let is_repeat = name_of(requested).is_some() && name_of(requested) == name_of(job);
+        must(job == requested || is_repeat, "ack_names_its_job", || {
+            format!("{requested} was sent, and {job} is acknowledged")
+        })
+    }
+
     /// `acked_survives`: clients hear only of jobs that are applied. `key_is_one_job`: a key always returns the same job.
     pub(crate) fn acknowledged(
         &mut self,

@@ -44,6 +44,7 @@ mod network;
 mod network_faults;
 mod node;
 mod node_step;
+mod old_disks;
 mod pipelines;
 mod process_faults;
 mod queue_checks;
@@ -159,8 +160,9 @@ pub struct Violation {
 }
 
 /// All invariants, by the names that code, tests and documents use.
-pub const INVARIANTS: [&str; 38] = [
+pub const INVARIANTS: [&str; 40] = [
     "acked_survives",
+    "ack_names_its_job",
     "one_result",
     "result_is_of_its_payload",
     "terminal_is_final",
@@ -172,6 +174,7 @@ pub const INVARIANTS: [&str; 38] = [
     "key_is_one_job",
     "one_leader_a_term",
     "copy_is_refused",
+    "old_disk_ends",
     "same_ledger",
     "never_over_capacity",
     "shares_hold",

@@ -174,6 +174,15 @@ pub fn has_moves(seed: u64) -> bool {
     (FIRST_SEED_WITH_MOVES..FIRST_SEED_WITH_MOVES + 100_000).contains(&(seed % FIRST_SEED_WITH_WORKERS))
 }
 
+/// From this seed on, and as far after the first seed with workers, 50,000 histories end with disks that are reverted or wiped.
+pub const FIRST_SEED_WITH_OLD_DISKS: u64 = 250_000;
+
+/// Whether disks are reverted in the history of this seed.
+#[must_use]
+pub fn has_old_disks(seed: u64) -> bool {
+    (FIRST_SEED_WITH_OLD_DISKS..FIRST_SEED_WITH_SLOW_LINKS).contains(&(seed % FIRST_SEED_WITH_WORKERS))
+}
+
 /// Whether the history of this seed has slow links.
 #[must_use]
 pub fn has_slow_links(seed: u64) -> bool {

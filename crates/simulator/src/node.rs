@@ -42,6 +42,8 @@ pub(crate) const FIRST_NODES: usize = 3;
 pub(crate) struct Node {
     /// Changes with every new disk.
     pub(crate) id: NodeId,
+    /// The founder of its cluster.
+    pub(crate) founder: NodeId,
     pub(crate) name: String,
     /// How often the cluster has refused the node's name.
     pub(crate) refused: u32,
@@ -50,6 +52,10 @@ pub(crate) struct Node {
     /// A clone of the machine.
     pub(crate) copy: Option<MachineCopy>,
     pub(crate) boot: Boot,
+    /// Number of runs on this host. Unlike the boot number, it does not go back with the disk.
+    pub(crate) starts: u32,
+    /// The disk has gone back, and the node has neither caught up nor been repaired.
+    pub(crate) has_old_disk: bool,
     /// The first of the runs whose programs the current one has taken over.
     pub(crate) first_boot: Boot,
     /// What the last run has left for the next one.
@@ -81,11 +87,14 @@ impl Node {
     pub(crate) fn new(host: usize, rng: &mut Rng) -> Self {
         Self {
             id: first_id(host),
+            founder: first_id(0),
             name: format!("n{}", host + 1),
             refused: 0,
             moves: 0,
             copy: None,
             boot: Boot(0),
+            starts: 0,
+            has_old_disk: false,
             first_boot: Boot(0),
             handover: None,
             disk: Disk::default(),
@@ -108,6 +117,7 @@ impl Node {
     pub(crate) fn renew(&mut self, keeps_name: bool) {
         self.lost.insert(self.id, std::mem::take(&mut self.disk));
         self.id.0 += HOSTS;
+        self.boot = Boot(self.starts.into());
         self.handover = None;
         if !keeps_name {
             self.name = format!("{}-{}", self.name, self.id.0 / HOSTS);
@@ -284,6 +294,10 @@ impl ClusterConfig {
 /// The newest level that the program of this run knows. In every fourth simulation, the nodes that form the cluster begin with
 /// the program of an earlier release, and are updated when they restart.
 pub(crate) fn level(config: ClusterConfig, node: &Node) -> u16 {
+    if config.has_old_programs() && crate::limits::has_old_disks(config.seed) {
+        // The cluster stays below the level at which the ledger records runs.
+        return protocol::runs::LEVEL - 1;
+    }
     let is_old = config.has_old_programs() && host_of(node.id) < FIRST_NODES && node.boot == Boot(1);
     if !is_old {
         return protocol::LEVEL;
@@ -302,7 +316,8 @@ pub(crate) fn settings(config: ClusterConfig, node: &Node) -> CoreSettings {
     CoreSettings {
         is_ephemeral: config.is_ephemeral(node.id),
         member: node.member(),
-        founder: first_id(0),
+        nonce: Rng::new(config.seed ^ u64::from(node.starts) << 32).below(1 << 32) as u32,
+        founder: node.founder,
         seed: config.seed ^ node.id.0 << 32 ^ node.boot.0,
         heartbeat_ticks: HEARTBEAT_TICKS,
         election_ticks: ELECTION_TICKS,

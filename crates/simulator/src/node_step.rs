@@ -68,6 +68,9 @@ impl World<'_> {
         self.advance_timed_fault(host)?;
         for output in outputs {
             self.execute(host, output)?;
+            if self.nodes[host].running.is_none() {
+                return Ok(());
+            }
         }
         self.flush(host);
         self.maybe_snapshot(host);
@@ -124,6 +127,7 @@ impl World<'_> {
                     format!("{node} differs from n{} at index {index}", host + 1)
                 });
             }
+            Output::NeedsRepair(why) => return self.end_with_old_disk(host, &why),
             Output::Fatal(text) => {
                 return must(false, "same_ledger", || format!("n{} must stop: {text}", host + 1));
             }

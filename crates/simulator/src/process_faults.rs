@@ -57,11 +57,13 @@ pub enum Fault {
     LostWorker,
     /// A node restarts and hands its attempts to its next run.
     Handover,
+    /// A machine goes back to a snapshot.
+    OldDisk,
 }
 
 impl Fault {
     /// All kinds.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 24] = [
         Self::Crash,
         Self::SoftStop,
         Self::Farewell,
@@ -85,6 +87,7 @@ impl Fault {
         Self::LateWorker,
         Self::LostWorker,
         Self::Handover,
+        Self::OldDisk,
     ];
 }
 

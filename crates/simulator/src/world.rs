@@ -74,7 +74,7 @@ pub(crate) struct World<'a> {
     pub(crate) now_us: u64,
     pub(crate) steps: u64,
     sequence: u64,
-    events: BTreeMap<(u64, u64), Event>,
+    pub(crate) events: BTreeMap<(u64, u64), Event>,
     pub(crate) nodes: Vec<Node>,
     pub(crate) network: Network,
     pub(crate) bandwidth: Bandwidth,
@@ -254,7 +254,7 @@ impl<'a> World<'a> {
     }
 
     /// Starts a node from its disk with a new boot number.
-    fn start(&mut self, host: usize) -> CheckResult {
+    pub(crate) fn start(&mut self, host: usize) -> CheckResult {
         let node = &mut self.nodes[host];
         if node.running.is_some() {
             return Ok(());
@@ -268,6 +268,7 @@ impl<'a> World<'a> {
             return Ok(());
         }
         node.boot.0 += 1;
+        node.starts += 1;
         let boot = node.boot;
         let name = host + 1;
         let opened = node.disk.open(node.id.0, self.config.mutant);

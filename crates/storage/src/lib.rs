@@ -19,6 +19,7 @@ mod health;
 mod history;
 mod machine_file;
 mod recovery;
+mod repair_file;
 mod replace;
 mod small_files;
 mod snapshot_files;
@@ -48,6 +49,7 @@ pub use machine_file::{MachineNote, folder_stamp};
 pub use recovery::{
     RecoveryError, RecoveryPlan, RecoveryResult, RecoverySource, read_ledger, recover, would_recover,
 };
+pub use repair_file::RepairNote;
 pub use replace::{ADDRESS_FILE, has_no_node, is_set_aside, set_aside, would_set_aside};
 pub use snapshot_files::{PendingSnapshot, SnapshotDir};
 pub use wal::closing::ClosingWal;

@@ -276,7 +276,9 @@ fn begin(data: &Path, replayed: &ReplayedLedger) -> Result<(), RecoveryError> {
     let base = SnapshotMeta::recovered(index, *next_term, PeerId(node.0));
     // Nodes that join the new cluster start with its only voter as the founder.
     let identity = Identity { cluster, node, founder: node };
-    let state = ReplacementState { identity, boot: *boot, base: &base, ledger: &ledger };
+    // A folder from a snapshot may have received the entries about later runs of its node.
+    let boot = ledger.highest_boot(node).max(*boot);
+    let state = ReplacementState { identity, boot, base: &base, ledger: &ledger };
     Ok(replace::begin(data, &state)?)
 }
 

@@ -1,64 +1,66 @@
-//! Compares the ledgers of all nodes. Each report contains the node's digest at its last checkpoint. A node that
-//! differs from a majority of the voters has diverged and must stop. Without such a majority, an operator has to decide.
+//! Compares the ledgers of all nodes. Each report contains the node's digest at some index. A node that differs from a majority of
+//! the voters has diverged and must stop. Without such a majority, an operator has to decide.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::BTreeMap;
 
 use crate::leader::{Action, Master};
-use crate::limits::CHECKPOINTS;
-use protocol::{LedgerCheckpoint, NodeId, ToNode};
+use protocol::{NodeId, ToNode};
 
-/// Recent checkpoints of the leader, and the result of the last comparison with each node.
+/// The results of comparing each node's ledger with the leader's.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DigestComparison {
-    own: VecDeque<LedgerCheckpoint>,
-    /// Whether each node's digest was equal to the leader's. A node that has diverged once stays different.
-    same: BTreeMap<NodeId, bool>,
+    /// The last index at which the ledgers were equal.
+    equal_at: BTreeMap<NodeId, u64>,
+    /// The first index at which they were found to differ.
+    differs_at: BTreeMap<NodeId, u64>,
 }
 
 impl DigestComparison {
-    /// Returns whether the digests are equal, or `None` if the leader does not have this checkpoint.
-    fn is_same(&self, theirs: LedgerCheckpoint) -> Option<bool> {
-        let own = self.own.iter().find(|own| own.index == theirs.index)?;
-        Some(own.digest == theirs.digest)
+    pub(crate) fn differs(&self, node: NodeId) -> bool {
+        self.differs_at.contains_key(&node)
     }
 
     pub(crate) fn forget(&mut self, node: NodeId) {
-        self.same.remove(&node);
+        self.equal_at.remove(&node);
+        self.differs_at.remove(&node);
     }
 }
 
 impl Master {
-    /// Records a checkpoint of this node's own ledger.
-    pub fn on_checkpoint(&mut self, checkpoint: LedgerCheckpoint) {
-        let own = &mut self.digest_comparison.own;
-        if own.len() >= CHECKPOINTS {
-            own.pop_front();
+    /// Notes that a member's ledger equals the leader's at this index.
+    pub fn on_equal_ledger(&mut self, node: NodeId, index: u64) {
+        let comparison = &mut self.digest_comparison;
+        // A node that applies its log again passes the entries before the difference first.
+        if comparison.differs_at.get(&node).is_none_or(|first| *first <= index) {
+            comparison.differs_at.remove(&node);
+            comparison.equal_at.insert(node, index);
         }
-        own.push_back(checkpoint);
     }
 
-    /// Compares a node's last checkpoint with the leader's. Reports a difference, and stops the side that the majority
-    /// contradicts.
-    pub(crate) fn compare_digest(&mut self, from: NodeId, theirs: LedgerCheckpoint) {
-        let Some(is_same) = self.digest_comparison.is_same(theirs) else { return };
-        let before = self.digest_comparison.same.insert(from, is_same);
-        if is_same {
-            return;
+    /// Reports that a member's ledger differs from the leader's at this index, and stops the side that the majority contradicts.
+    /// Returns true if that is the member.
+    pub fn on_other_ledger(&mut self, node: NodeId, index: u64) -> bool {
+        let comparison = &mut self.digest_comparison;
+        if !comparison.differs(node) {
+            self.outputs.push(Action::Diverged { node, index });
         }
-        let index = theirs.index;
-        if before != Some(false) {
-            self.outputs.push(Action::Diverged { node: from, index });
+        let index = *comparison.differs_at.entry(node).or_insert(index);
+        let voters = self.voter_planner.voters();
+        let mut equal = 0;
+        let mut different = 0;
+        for voter in voters {
+            if comparison.differs(*voter) {
+                different += 1;
+            } else if *voter == self.settings.me || comparison.equal_at.get(voter) >= Some(&index) {
+                equal += 1;
+            }
         }
-        let me = self.settings.me;
-        let count = |wanted: bool| {
-            let same = |node: &NodeId| self.digest_comparison.same.get(node) == Some(&wanted);
-            self.voter_planner.voters().iter().filter(|node| same(node) || (wanted && **node == me)).count()
-        };
-        let majority = self.voter_planner.voters().len() / 2 + 1;
-        if count(true) >= majority {
-            self.send(from, ToNode::Diverged { index });
-        } else if count(false) >= majority {
+        let majority = voters.len() / 2 + 1;
+        if equal >= majority {
+            self.send(node, ToNode::Diverged { index });
+        } else if different >= majority {
             self.outputs.push(Action::LeaderDiverged { index });
         }
+        equal >= majority
     }
 }

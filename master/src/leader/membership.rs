@@ -9,9 +9,10 @@ use alloc::vec::Vec;
 
 use protocol::level::WORKERS_LEVEL;
 use protocol::limits::{LIVENESS_MS, MEMBERS, REPLICAS_MAX};
-use protocol::{Answer, ClusterChange, Command, Member, NodeId, Refusal};
+use protocol::runs::{self, RunId};
+use protocol::{Answer, ClusterChange, Command, Member, Mutant, NodeId, Refusal};
 
-use crate::leader::{Master, RequestOrigin};
+use crate::leader::{Master, RequestOrigin, weight_bytes};
 use crate::ledger::Ledger;
 
 /// State of a member whose name another node requests.
@@ -97,6 +98,24 @@ impl Master {
             self.joins.remove(&member.id).map_or_else(Vec::new, |(_, requesters)| requesters);
         requesters.push(requester);
         self.joins.insert(member.id, (applicant, requesters));
+    }
+
+    /// Has the run recorded in which a member sends to this leader, unless the ledger has it.
+    pub fn record_run(&mut self, ledger: &Ledger, node: NodeId) {
+        if ledger.level() < runs::LEVEL || self.breaks(Mutant::RecordsNoRun) {
+            return;
+        }
+        let Some(peer) = self.peers.get_mut(&node) else { return };
+        let has_sent = peer.session > 0;
+        if !has_sent || peer.recorded_boot == peer.boot || !ledger.lacks_run(node, peer.boot) {
+            return;
+        }
+        peer.recorded_boot = peer.boot;
+        let run = RunId::of_session(peer.boot, peer.session);
+        let command = Command::Configure(ClusterChange::Run { node, run });
+        // The record precedes the run's first assignment. Otherwise another run with its boot number could get that attempt again.
+        self.waiting_bytes += weight_bytes(&command);
+        self.waiting.push_front(command);
     }
 
     /// Why no further node can join. Those that are about to join count too.

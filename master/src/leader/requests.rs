@@ -219,9 +219,6 @@ impl Master {
             committed.map(|(attempt, _)| attempt).partition(is_requeued);
         self.reconcile(ledger, from, report, &expected);
         requeued.into_iter().for_each(|attempt| self.requeue_if_gone(from, report, attempt));
-        if let Some(checkpoint) = report.checkpoint {
-            self.compare_digest(from, checkpoint);
-        }
         for (attempt, cause) in &report.returned {
             self.requeue_returned(ledger, from, *attempt, *cause);
         }

@@ -28,6 +28,8 @@ pub(crate) struct RosterNode {
     pub(crate) session: u64,
     /// The node's run according to the ledger. `None` if the node is not a member.
     pub(crate) member_boot: Option<Boot>,
+    /// The last boot number whose run this leader has proposed to record.
+    pub(crate) recorded_boot: Boot,
     /// The node has reported in this run, so its offer is known.
     pub(crate) reported: bool,
     /// The node was a member before this leader took over. It counts as alive until it is silent for too long.
@@ -147,6 +149,7 @@ impl RosterNode {
             boot: Boot(0),
             session: 0,
             member_boot: None,
+            recorded_boot: Boot(0),
             reported: false,
             trusted: false,
             ledger: LedgerStatus::default(),

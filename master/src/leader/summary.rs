@@ -5,7 +5,7 @@ use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use protocol::level::RESERVATION_LEVEL;
+use protocol::level::{DIGEST_LEVEL, RESERVATION_LEVEL};
 use protocol::limits::{REPORT_MS, SUMMARY_REPLICAS};
 use protocol::{
     ClusterSummary, ExpectedAttempts, Member, NodeId, NodeLoad, RESERVED_FOR_HEADER, ToNode, WorkerSummary,
@@ -40,6 +40,9 @@ impl Master {
                 .extend(holder.map(|job| (RESERVED_FOR_HEADER.into(), [job.to_string()].into())));
             if shows_reasons && line.alive && line.has_reported() && !peer.is_available() {
                 line.offer.set_not_admitted();
+            }
+            if ledger.level() >= DIGEST_LEVEL && self.digest_comparison.differs(line.id) {
+                line.offer.set_diverged();
             }
             line
         };

@@ -71,9 +71,16 @@ impl GatewaySessions {
     /// Closes all answered numbers of a node that has left the cluster.
     pub(crate) fn retire(&mut self, gateway: NodeId) {
         if let Some(session) = self.sessions.get_mut(&gateway) {
-            let highest = session.chunks.values().next_back().and_then(|c| c.keys().next_back()).copied();
-            session.prune(highest.map_or(session.floor, |number| number + 1));
+            session.prune(session.last_answered().map_or(session.floor, |number| number + 1));
         }
+    }
+
+    pub(crate) fn boot_of(&self, gateway: NodeId) -> Option<Boot> {
+        self.sessions.get(&gateway).map(|session| session.boot)
+    }
+
+    pub(crate) fn last_answered(&self, gateway: NodeId, boot: Boot) -> Option<u64> {
+        self.sessions.get(&gateway).filter(|session| session.boot == boot)?.last_answered()
     }
 
     /// Every gateway with its id, run, floor and recorded answers.
@@ -135,6 +142,10 @@ impl GatewaySessions {
 }
 
 impl GatewaySession {
+    fn last_answered(&self) -> Option<u64> {
+        self.chunks.values().next_back()?.keys().next_back().copied()
+    }
+
     fn prune(&mut self, floor: u64) {
         if floor <= self.floor {
             return;

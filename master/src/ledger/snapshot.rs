@@ -14,7 +14,7 @@
 
 mod jobs;
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -116,6 +116,8 @@ enum SnapshotPart {
     Usage(u32, Arc<MonthUsage>),
     /// The names with the role `own` in the leader's token file. From level 4 on, if there are any.
     OwnNames(Arc<BTreeSet<String>>),
+    /// The newest run of each node. From level 6 on, if there are any.
+    Runs(BTreeMap<NodeId, protocol::runs::RunId>),
 }
 
 /// The first piece.
@@ -231,13 +233,14 @@ impl Ledger {
         let quotas = (!self.quotas.is_empty()).then(|| SnapshotPart::Quotas(Arc::clone(&self.quotas)));
         let usage = self.usage.iter().map(|(month, usage)| SnapshotPart::Usage(*month, Arc::clone(usage)));
         let own = (!self.own_names.is_empty()).then(|| SnapshotPart::OwnNames(Arc::clone(&self.own_names)));
+        let runs = (!self.runs.is_empty()).then(|| SnapshotPart::Runs(self.runs.clone()));
         let end = SnapshotPart::End(self.snapshot_totals());
         let before = [header, former, members].into_iter().chain(draining).chain(gateways).chain(facts);
         let after = keys.chain(ended).chain(started).chain(recodex).chain(parents).chain(schedules);
         let after = after.chain(leaders).chain(all_batches).chain(last_batches);
         let after = after.chain(calls).chain(last_call).chain(corrected).chain(files_floor);
         let after = after.chain(absences).chain(ephemeral).chain(people).chain(self.private_parts());
-        let after = after.chain(numbering).chain(quotas).chain(usage).chain(own).chain([end]);
+        let after = after.chain(numbering).chain(quotas).chain(usage).chain(own).chain(runs).chain([end]);
         let encode = |part| protocol::codec::encode(&part);
         before.map(encode).chain(jobs).chain(after.map(encode))
     }
@@ -409,6 +412,7 @@ impl LedgerBuilder {
             SnapshotPart::Ephemeral(nodes) => self.ledger.members.restore_ephemeral(nodes),
             SnapshotPart::People(all) => core::mem::replace(&mut self.ledger.people, all).version == 0,
             SnapshotPart::OwnNames(all) => core::mem::replace(&mut self.ledger.own_names, all).is_empty(),
+            SnapshotPart::Runs(all) => core::mem::replace(&mut self.ledger.runs, all).is_empty(),
             SnapshotPart::Started(starts) => {
                 starts.into_iter().all(|started| self.ledger.key_usage.restore(started))
             }

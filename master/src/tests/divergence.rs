@@ -4,14 +4,10 @@ use super::electing::change_in_sync;
 use super::scene::*;
 use crate::Action;
 use alloc::vec::Vec;
+use protocol::NodeId;
 use protocol::limits::REPORT_MS;
-use protocol::{LedgerCheckpoint, NodeId};
 
 const AT: u64 = 999;
-
-fn checkpoint(digest: u64) -> Option<LedgerCheckpoint> {
-    Some(LedgerCheckpoint { index: AT, digest })
-}
 
 /// Node anna leads bert and carl. The arguments are their digests at the same checkpoint, or `None` before it.
 fn compared(anna: u64, bert: Option<u64>, carl: Option<u64>) -> Scene {
@@ -19,12 +15,15 @@ fn compared(anna: u64, bert: Option<u64>, carl: Option<u64>) -> Scene {
     scene.settings.me = ANNA;
     scene.promote();
     change_in_sync(&mut scene, &[ANNA, BERT, CARL], &[]);
-    scene.master.on_checkpoint(LedgerCheckpoint { index: AT, digest: anna });
-    for (id, digest) in [(BERT, bert), (CARL, carl)] {
-        scene.workers.get_mut(&id).unwrap().checkpoint = digest.and_then(checkpoint);
-    }
     scene.outputs.clear();
-    scene.advance(4 * REPORT_MS);
+    for (id, digest) in [(BERT, bert), (CARL, carl)].repeat(2) {
+        match digest {
+            Some(digest) if digest == anna => scene.master.on_equal_ledger(id, AT),
+            Some(_) => _ = scene.master.on_other_ledger(id, AT),
+            None => {}
+        }
+    }
+    scene.advance(REPORT_MS);
     scene
 }
 
@@ -57,4 +56,13 @@ fn where_no_majority_is_known_nobody_stops() {
 fn equal_ledgers_are_nothing_to_speak_of() {
     let scene = compared(7, Some(7), Some(7));
     assert_eq!((stopped(&scene), scene.outputs.len()), (Vec::new(), 0));
+}
+
+#[test]
+fn agreement_before_the_difference_proves_nothing() {
+    let mut scene = compared(7, Some(7), None);
+    assert!(!scene.master.on_other_ledger(CARL, AT + 1), "the leader may be the one that is wrong");
+    scene.master.on_equal_ledger(CARL, AT);
+    scene.master.on_equal_ledger(BERT, AT + 1);
+    assert!(scene.master.on_other_ledger(CARL, AT + 5));
 }

@@ -47,6 +47,7 @@ mod requeues;
 mod reservations;
 mod retries;
 mod rules;
+mod runs;
 mod scene;
 mod schedules;
 mod shortage;

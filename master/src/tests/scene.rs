@@ -76,7 +76,6 @@ pub(super) struct Worker {
     pub(super) session: u64,
     pub(super) offer: Offer,
     pub(super) load: Load,
-    pub(super) checkpoint: Option<protocol::LedgerCheckpoint>,
     pub(super) progress: Vec<protocol::Progress>,
     /// The newest level that its program knows.
     pub(super) level: u16,
@@ -131,7 +130,6 @@ impl Worker {
             session: 1,
             offer: Offer { slots, classes, ..Offer::default() },
             load,
-            checkpoint: None,
             progress: Vec::new(),
             level: 0,
             ledger: protocol::LedgerStatus::default(),
@@ -198,7 +196,7 @@ impl Worker {
                 self.unsettled.remove(&attempt);
                 self.settled.push((attempt, verdict));
             }
-            ToNode::Pending { .. } | ToNode::Transferring => {}
+            ToNode::Pending { .. } | ToNode::Transferring | ToNode::OldDisk => {}
             ToNode::Diverged { index } => self.diverged = Some(index),
             ToNode::Forwarded { number, answer } => {
                 self.answers.insert(number, answer);
@@ -364,7 +362,7 @@ impl Scene {
             returned: worker.returned.iter().map(|(attempt, cause)| (*attempt, *cause)).collect(),
             offer: worker.offer.clone(),
             load: worker.load,
-            checkpoint: worker.checkpoint,
+            checkpoint: None,
             progress: worker.progress.clone(),
             pools: worker.held.iter().filter_map(|held| Some((*held, *worker.pools.get(held)?))).collect(),
             level: worker.level,

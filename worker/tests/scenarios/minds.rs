@@ -163,6 +163,22 @@ fn a_request_waits_for_a_leader_and_goes_to_the_next_one_under_the_same_number()
 }
 
 #[test]
+fn a_request_takes_only_an_answer_that_was_made_for_it() {
+    let accepted = |job, replayed| Answer::Accepted { job: JobId(job), replayed };
+    let mut gateway = Gateway::new().with_base(500);
+    gateway.forward(10, submit(1)).unwrap();
+    gateway.on_answer(1, accepted(9, false));
+    assert_eq!(gateway.drain(), [], "that was the first request of another run");
+    for other in [accepted(9, false), accepted(9, true), Answer::Done] {
+        gateway.on_answer(501, other);
+        assert_eq!(gateway.drain(), [GatewayAction::WrongAnswer]);
+    }
+    gateway.on_answer(501, accepted(1, false));
+    let outcome = RequestOutcome::Answer(accepted(1, false));
+    assert_eq!(gateway.drain(), [GatewayAction::Reply { request_id: 10, outcome }]);
+}
+
+#[test]
 fn not_leader_is_no_answer_for_the_user() {
     let mut gateway = Gateway::new();
     gateway.set_leader(Some(ANNA));

@@ -29,6 +29,7 @@ pub(crate) fn settings(id: u64) -> CoreSettings {
     CoreSettings {
         is_ephemeral: false,
         member: member(id),
+        nonce: 1,
         founder: FOUNDER,
         seed: id,
         heartbeat_ticks: 2,
@@ -52,6 +53,8 @@ struct Cluster {
     outcomes: BTreeMap<(NodeId, u64), RequestOutcome>,
     /// The senders of messages that only a leader sends, since the last check.
     leader_messages: Vec<NodeId>,
+    /// The first reason for which each node has asked for a repair.
+    ended: BTreeMap<NodeId, String>,
 }
 
 impl Cluster {
@@ -67,6 +70,7 @@ impl Cluster {
             slow: BTreeSet::new(),
             outcomes: BTreeMap::new(),
             leader_messages: Vec::new(),
+            ended: BTreeMap::new(),
         };
         cluster.run_until(|cluster| cluster.core(1).is_master());
         for id in [2, 3] {
@@ -120,6 +124,10 @@ impl Cluster {
                     }
                     Output::Reply { request_id, outcome } => {
                         self.outcomes.insert((id, request_id), outcome);
+                        continue;
+                    }
+                    Output::NeedsRepair(why) => {
+                        self.ended.entry(id).or_insert(why);
                         continue;
                     }
                     _ => continue,
@@ -276,4 +284,22 @@ fn a_leader_alone_goes_without_an_heir() {
         tick(&mut core);
     }
     assert!(core.may_exit());
+}
+
+#[test]
+fn a_founder_from_before_the_other_voters_ends_when_it_hears_their_leader() {
+    let mut cluster = Cluster::new();
+    let term = cluster.core(1).term();
+    cluster.request(1, 100, Request::Transfer { to: Some(NodeId(2)) });
+    cluster.run_until(|cluster| cluster.core(2).is_master());
+
+    let hard = consensus::HardState { term, vote: None, commit: 1 };
+    cluster.cores.insert(FOUNDER, NodeCore::open(settings(1), Some(hard), Vec::new()).unwrap());
+    cluster.isolated.insert(FOUNDER);
+    cluster.run_until(|cluster| cluster.core(1).is_master());
+    assert_eq!(cluster.core(1).term(), cluster.core(2).term());
+    cluster.ended.clear();
+    cluster.isolated.clear();
+    cluster.run_until(|cluster| !cluster.ended.is_empty());
+    assert!(cluster.ended[&FOUNDER].contains("takes itself for the only voter"), "{:?}", cluster.ended);
 }

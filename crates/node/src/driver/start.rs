@@ -255,15 +255,16 @@ pub(crate) fn core_settings(
     me: Member,
     settings: &Settings,
     identity: Identity,
-    boot: Boot,
+    nonce: u32,
 ) -> node_core::CoreSettings {
     let tick_ms = settings.tick_ms();
     let ticks = |ms: u64| usize::try_from((ms / tick_ms).max(1)).unwrap_or(1);
     node_core::CoreSettings {
+        seed: identity.node.0 ^ me.boot.0,
         member: me,
+        nonce,
         is_ephemeral: settings.ephemeral,
         founder: identity.founder,
-        seed: identity.node.0 ^ boot.0,
         heartbeat_ticks: ticks(settings.heartbeat_ms),
         election_ticks: ticks(settings.election_ms).max(ticks(settings.heartbeat_ms) * 3),
         offer: offer(settings),

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::NodeId;
 use crate::member::Member;
 use crate::quota::Quotas;
+use crate::runs::RunId;
 
 /// A change of the cluster itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +42,13 @@ pub enum ClusterChange {
     Quotas(Arc<Quotas>),
     /// Replaces the names that have the role `own` in the leader's token file. The limit of that file bounds their number.
     OwnNames(Arc<BTreeSet<String>>),
+    /// Records a run of a member. Expects that the member has its boot number, and that no other run is recorded for that.
+    Run {
+        /// The member.
+        node: NodeId,
+        /// The run.
+        run: RunId,
+    },
 }
 
 impl ClusterChange {
@@ -52,6 +60,7 @@ impl ClusterChange {
             Self::Ephemeral(_) => crate::level::EPHEMERAL_LEVEL,
             Self::Quotas(_) => crate::quota::LEVEL,
             Self::OwnNames(_) => crate::people::OWN_LEVEL,
+            Self::Run { .. } => crate::runs::LEVEL,
         }
     }
 }

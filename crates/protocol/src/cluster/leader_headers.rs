@@ -11,8 +11,10 @@ pub const LEVEL: u16 = 5;
 const PAUSED: &str = "understudy.paused";
 /// The node reports from another run than the one in the ledger.
 const NOT_ADMITTED: &str = "understudy.not-admitted";
+/// The node's ledger differs from the leader's. From [`crate::level::DIGEST_LEVEL`] on.
+const DIVERGED: &str = "understudy.diverged";
 /// The names of the headers.
-pub const HEADERS: [&str; 2] = [PAUSED, NOT_ADMITTED];
+pub const HEADERS: [&str; 3] = [PAUSED, NOT_ADMITTED, DIVERGED];
 
 /// The stage of a node's pause for one batch, whose jobs keep failing there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +61,17 @@ impl Offer {
     #[must_use]
     pub fn is_not_admitted(&self) -> bool {
         self.headers.contains_key(NOT_ADMITTED)
+    }
+
+    /// Records that the node's ledger differs from the leader's.
+    pub fn set_diverged(&mut self) {
+        self.headers.entry(DIVERGED.into()).or_default();
+    }
+
+    /// Whether the leader has recorded that.
+    #[must_use]
+    pub fn has_diverged(&self) -> bool {
+        self.headers.contains_key(DIVERGED)
     }
 }
 

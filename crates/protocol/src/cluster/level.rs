@@ -55,7 +55,8 @@
 //! | 5 | [`crate::packages`]: that field of a job, and the header that says that a node has uv |
 //! | 5 | [`crate::figures`]: the two reasons of a placement that have the loads of nodes |
 //! | 5 | an attempt that was given back before its start does not count as lost in the usage |
-//! | 6 | all that 0.7.0 adds |
+//! | 6 | [`crate::runs`]: [`crate::ClusterChange::Run`], [`crate::ToNode::OldDisk`] |
+//! | 6 | [`DIGEST_LEVEL`]: the present digest in each report, and the header `understudy.diverged` in the roster |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So
@@ -128,6 +129,9 @@ pub const FINAL_AGAIN_LEVEL: u16 = 4;
 
 /// From this level on, a job keeps the patterns of `exclude`.
 pub const EXCLUDE_LEVEL: u16 = 5;
+
+/// From this level on, ledgers are compared at each report, and the roster names the nodes that differ.
+pub const DIGEST_LEVEL: u16 = 6;
 
 /// The data or the cluster has a higher level than a program knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -58,7 +58,7 @@ pub enum ToMaster {
 /// A user's request that is forwarded to the leader. After a change of the leader, it is sent again with the same number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forward {
-    /// Number at this gateway in its current run, from 1.
+    /// Number at this gateway in its current run, counted from [`crate::runs::RunId::request_base`].
     pub number: u64,
     /// The lowest number that is still open at this gateway.
     pub floor: u64,
@@ -86,7 +86,7 @@ pub struct WorkerReport {
     pub offer: Offer,
     /// Load of the node.
     pub load: Load,
-    /// The last checkpoint that the node's ledger passed.
+    /// The digest of the node's ledger: the present one from [`crate::level::DIGEST_LEVEL`] on, before that one in 1,000 entries.
     pub checkpoint: Option<LedgerCheckpoint>,
     /// Reported progress of attempts in `held`, at most [`crate::limits::PROGRESS_SHOWN`].
     pub progress: Vec<Progress>,
@@ -149,6 +149,8 @@ pub enum ToNode {
     },
     /// Data is on its way from this node to the leader, or from the leader to a replica. Requests may wait behind it.
     Transferring,
+    /// The node has had a newer run or session than this one, so its disk has gone back: the node must stop.
+    OldDisk,
 }
 
 /// All attempts that a worker should hold, according to the leader.

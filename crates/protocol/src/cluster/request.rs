@@ -121,6 +121,30 @@ impl Request {
         if is_ephemeral { Self::JoinEphemeral { member, level } } else { Self::Join { member, level } }
     }
 
+    /// Whether this can be the answer to the request. Only a key or the id of an evaluation can lead to another job than its own.
+    #[must_use]
+    pub fn fits(&self, answer: &Answer) -> bool {
+        let (own, may_replay) = match self {
+            Self::Submit { job, spec, key, .. } => {
+                (Some(job), key.is_some() || spec.extensions.recodex.is_some())
+            }
+            Self::SubmitAll(jobs) | Self::SubmitBatch(BatchRound { jobs, .. }) => {
+                (Some(&jobs.first), jobs.key.is_some())
+            }
+            Self::Schedule(ScheduleOrder::Run { job, key, .. } | ScheduleOrder::RunBy { job, key, .. }) => {
+                (Some(job), key.is_some())
+            }
+            _ => (None, false),
+        };
+        match answer {
+            Answer::Accepted { job, replayed } | Answer::AllAccepted { first: job, replayed, .. } => {
+                own == Some(job) || (*replayed && may_replay)
+            }
+            Answer::Done => own.is_none(),
+            Answer::Refused(_) => true,
+        }
+    }
+
     /// The jobs that the request submits, or that its schedule is to make.
     #[must_use]
     pub fn jobs(&self) -> &[Arc<JobSpec>] {

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use simulator::limits::{
-    FIRST_SEED_WITH_FILES, FIRST_SEED_WITH_HANDOVERS, FIRST_SEED_WITH_HOLDS, FIRST_SEED_WITH_WORKERS,
+    FIRST_SEED_WITH_FILES, FIRST_SEED_WITH_HANDOVERS, FIRST_SEED_WITH_HOLDS, FIRST_SEED_WITH_OLD_DISKS,
+    FIRST_SEED_WITH_WORKERS,
 };
 use simulator::{INVARIANTS, Mutant, Plan, Violation, run};
 
@@ -22,7 +23,7 @@ const EXPECTED: &[(Mutant, &[&str])] = &[
     (Mutant::FailedSyncTrusted, &["acked_survives"]),
     (Mutant::ReadWithoutIndex, &["acked_survives"]),
     (Mutant::OwnWallTime, &["same_ledger"]),
-    (Mutant::EarlierSessionHeard, &["no_run_while_held", "no_repeat_in_calm"]),
+    (Mutant::EarlierSessionHeard, &["no_run_while_held", "no_repeat_in_calm", "old_disk_ends"]),
     (Mutant::SecondResult, &["one_result", "terminal_is_final"]),
     (Mutant::CancelsEnded, &["terminal_is_final", "result_is_of_its_payload"]),
     (Mutant::LateFailureCounts, &["no_run_while_held"]),
@@ -53,7 +54,13 @@ const EXPECTED: &[(Mutant, &[&str])] = &[
     (Mutant::SwapsResults, &["result_is_of_its_payload"]),
     (Mutant::FloorTooHigh, &["acked_survives"]),
     (Mutant::AdmitsCopy, &["copy_is_refused"]),
-    (Mutant::FollowsCopy, &["acked_survives", "one_leader_a_term", "same_ledger"]),
+    (Mutant::FollowsCopy, &["acked_survives", "one_leader_a_term", "same_ledger", "old_disk_ends"]),
+    (Mutant::RepeatsRequestNumbers, &["ack_names_its_job"]),
+    (Mutant::TakesAnyAnswer, &["ack_names_its_job"]),
+    (Mutant::RecordsNoRun, &["old_disk_ends", "no_repeat_in_calm"]),
+    (Mutant::HearsOldDisk, &["old_disk_ends", "no_repeat_in_calm"]),
+    (Mutant::IgnoresOwnPast, &["old_disk_ends"]),
+    (Mutant::FoundsAgain, &["one_leader_a_term"]),
     (Mutant::AssignsHeld, &["held_never_starts"]),
     (Mutant::IgnoresArrivingEntry, &["load_is_harmless"]),
     (Mutant::SilentWhileWriting, &["load_is_harmless"]),
@@ -98,6 +105,12 @@ fn find(mutant: Mutant) -> Option<Violation> {
     let first = match mutant {
         Mutant::RequeuesHanded | Mutant::IgnoresLostAfter => FIRST_SEED_WITH_HANDOVERS,
         Mutant::AdmitsCopy | Mutant::FollowsCopy => simulator::limits::FIRST_SEED_WITH_MOVES,
+        Mutant::RepeatsRequestNumbers
+        | Mutant::TakesAnyAnswer
+        | Mutant::IgnoresOwnPast
+        | Mutant::FoundsAgain => FIRST_SEED_WITH_OLD_DISKS,
+        // A worker has no ledger in which it could notice an old disk by itself.
+        Mutant::RecordsNoRun | Mutant::HearsOldDisk => FIRST_SEED_WITH_WORKERS + FIRST_SEED_WITH_OLD_DISKS,
         Mutant::AssignsHeld => FIRST_SEED_WITH_HOLDS,
         Mutant::NeverPauses => simulator::limits::FIRST_SEED_WITH_FAILING_NODE,
         Mutant::RepeatsItem => simulator::limits::FIRST_SEED_WITH_PIPELINES,

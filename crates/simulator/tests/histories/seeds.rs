@@ -72,6 +72,14 @@ fn every_history_with_moved_and_cloned_machines_keeps_every_promise() {
 }
 
 #[test]
+fn every_history_with_reverted_and_wiped_disks_keeps_every_promise() {
+    for offset in [0, FIRST_SEED_WITH_WORKERS] {
+        let first = offset + simulator::limits::FIRST_SEED_WITH_OLD_DISKS;
+        simulate_all(first, 2 * SEEDS_PER_OTHER_SEED).expect("numbers");
+    }
+}
+
+#[test]
 fn every_history_with_slow_links_keeps_every_promise() {
     for offset in [0, FIRST_SEED_WITH_WORKERS] {
         simulate_all(offset + FIRST_SEED_WITH_SLOW_LINKS, 2 * SEEDS_PER_OTHER_SEED).expect("numbers");
@@ -147,6 +155,8 @@ fn simulate_all(offset: u64, parts: u64) -> Result<(), String> {
         let count = sum.all.faults[fault as usize];
         assert!(!simulator::limits::has_moves(first) || count >= sum.seeds / 4, "{fault:?} {count} only");
     }
+    let reverted = sum.all.faults[Fault::OldDisk as usize];
+    assert!(!simulator::limits::has_old_disks(first) || reverted >= sum.seeds, "{reverted} old disks only");
     assert!(
         offset != FIRST_SEED_WITH_PIPELINES || sum.all.items > 5 * sum.seeds,
         "{} items only",
@@ -202,7 +212,7 @@ impl Sum {
         assert!(all.acknowledged > 100 * seeds && all.reads > 10 * seeds, "too little happened: {all}");
         assert!(all.crashes > seeds && all.elections > 2 * seeds, "too few faults: {all}");
         for (fault, count) in Fault::ALL.iter().zip(all.faults) {
-            if matches!(fault, Fault::Move | Fault::Clone) {
+            if matches!(fault, Fault::Move | Fault::Clone | Fault::OldDisk) {
                 continue;
             }
             if *fault == Fault::Handover {

@@ -154,6 +154,15 @@ fn contents(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
+fn a_folder_from_a_snapshot_continues_with_a_boot_number_that_its_ledger_has_not_seen() {
+    let (dir, _) = node();
+    crate::data_dir::write_boot_record(dir.path(), Default::default()).unwrap();
+    recover(dir.path()).unwrap();
+    let (_, boot, ..) = start(dir.path()).unwrap();
+    assert_eq!(boot, Boot(2));
+}
+
+#[test]
 fn the_new_memory_holds_all_of_the_log_also_what_nobody_knew_to_be_agreed_on() {
     let (dir, last) = node();
     let before = contents(dir.path());

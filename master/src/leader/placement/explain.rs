@@ -375,9 +375,7 @@ impl Obstacle<'_> {
         let (code, text) = match self {
             Self::Silent => ("silent", "does not answer".to_string()),
             Self::NotAdmitted => ("not-admitted", explain_failures::NOT_ADMITTED.to_string()),
-            Self::Paused => {
-                ("paused", "is paused for this batch, whose jobs keep failing there".to_string())
-            }
+            Self::Paused => ("paused", "is paused for this batch, whose jobs keep failing there".to_string()),
             Self::Failed => ("failed", "has failed this job, which waits for another node".to_string()),
             Self::Draining => ("draining", "takes no new jobs".to_string()),
             Self::Unknown => ("unknown", "has not said yet what it has".to_string()),

@@ -52,6 +52,7 @@ impl EntryApplier<'_> {
                 self.ledger.own_names = names.clone();
                 self.isolate_schedules();
             }
+            ClusterChange::Run { node, run } => self.ledger.record_run(*node, *run),
             ClusterChange::Lead { node, silent_ms } => self.lead(*node, *silent_ms)?,
         }
         Some(())
