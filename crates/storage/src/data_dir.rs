@@ -260,6 +260,15 @@ impl DataDir {
         Ok((self, boot, recovered))
     }
 
+    /// Initialises an empty directory for a member that starts later. That start counts as its first.
+    ///
+    /// # Errors
+    /// As [`DataDir::initialise`].
+    pub fn prepare(self, identity: Identity) -> Result<(), DiskError> {
+        let (folder, ..) = self.initialise(identity)?;
+        write_boot_record(&folder.path, BootRecord::default())
+    }
+
     /// Path of the directory.
     #[must_use]
     pub fn path(&self) -> &Path {

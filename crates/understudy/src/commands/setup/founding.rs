@@ -6,6 +6,7 @@ use std::path::Path;
 use client_cli::exit::Failure;
 use client_cli::output::{print_notice, quoted};
 use node::settings::Settings;
+use protocol::founding::SettingsOrigin;
 use protocol::{ClusterId, NodeId};
 use storage::{DataDir, DiskError, Identity};
 
@@ -20,7 +21,7 @@ pub(super) fn found(data: &Path) -> Result<(), Failure> {
     let failed = |error: DiskError| Failure::error(error.to_string());
     let owner = FolderOwner::of(data);
     let folder = DataDir::lock(data).map_err(failed)?;
-    folder.initialise(Identity { cluster, node, founder: node }).map_err(failed)?;
+    folder.prepare(Identity { cluster, node, founder: node }).map_err(failed)?;
     owner.restore_after_writing()
 }
 
@@ -52,13 +53,14 @@ pub(crate) fn prevent_second_cluster(flags: &NodeFlags, settings: &mut Settings)
     let Some(file) = flags.file() else { return Ok(()) };
     // After `repair`, a file that has lost its first line counts too.
     let is_repaired = storage::is_set_aside(&settings.data) && set_up_settings(&file).is_some();
-    if !is_set_up(flags) && !is_repaired {
+    let is_from_init = is_set_up(flags) || is_repaired;
+    // With `cluster.wait_for_all`, the operator has chosen another rule that allows only one cluster.
+    let has_own_rule = settings.waits_for_all && !settings.join.is_empty();
+    let origin = if is_from_init && !has_own_rule { SettingsOrigin::Init } else { SettingsOrigin::ByHand };
+    if origin.may_found(None) {
         return Ok(());
     }
-    // With `cluster.wait_for_all`, the operator has chosen another rule that allows only one cluster.
-    if !settings.waits_for_all || settings.join.is_empty() {
-        settings.founds = false;
-    }
+    settings.founds = false;
     require_data_or_address(&file, settings)
 }
 
