@@ -48,6 +48,7 @@ mod log_order;
 mod machines;
 mod membership;
 mod numbers;
+mod old_disks;
 mod order;
 mod origins;
 mod owners;

@@ -2,6 +2,8 @@
 
 use api_types::Digest;
 use http_service::{Problem, ProblemKind};
+use node::{NodeView, json};
+use protocol::WarningCode;
 use tokio::time::{Instant, sleep};
 
 use super::nodes;
@@ -10,6 +12,22 @@ use crate::http::call::Call;
 use crate::http::response::Reply;
 use crate::http::{peers, response};
 use crate::limits::{DIGEST_PATIENCE, DIGEST_PAUSE};
+
+/// Names the nodes whose ledger the leader has found to differ from its own.
+pub(crate) fn warning(view: &NodeView) -> Option<api_types::Warning> {
+    let diverged = view.roster.iter().filter(|node| node.offer.has_diverged());
+    let names: Vec<String> = diverged.map(|node| json::node_name(&view.ledger, node.id)).collect();
+    if names.is_empty() {
+        return None;
+    }
+    let names = names.join(", ");
+    let text = format!(
+        "the data of {names} differs from the leader's, as after a return to a snapshot, so each side may have jobs that the other \
+         lacks. To keep the leader's jobs, run `understudy repair --data DIR --yes` on {names}, but only while the \
+         other nodes have a majority. To keep the other jobs: `understudy recover --help`"
+    );
+    Some(WarningCode::DataDiffers.with(text).into())
+}
 
 /// `GET /nodes/{name}/digest?index=N`: waits until the node has applied this index. Without `index`, uses the last applied one.
 pub(crate) async fn digest(context: ApiContext, call: Call) -> Reply {

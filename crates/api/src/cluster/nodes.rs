@@ -66,6 +66,7 @@ pub(crate) async fn status(context: ApiContext, call: Call) -> Reply {
             .into_iter()
             .chain(unusable.warning)
             .chain(address)
+            .chain(super::digest::warning(&view))
             .chain(context.node.handle.links.warnings().into_iter().map(Into::into))
             .collect(),
     });

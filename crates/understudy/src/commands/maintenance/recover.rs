@@ -83,7 +83,8 @@ fn describe_plan(data: &Path, plan: &RecoveryPlan) -> String {
         "{}\nThe cluster would continue from this data folder alone, as epoch {}: with a new cluster id, this node as its only \
          voter, and all entries of this log, even those that no majority has confirmed. Jobs that were acknowledged but are not \
          in this folder would be lost. Do this only if a majority of the voters is lost for good, and only once: from the folder \
-         with the highest (last term, last index) of all that are left. Pass --yes to continue; nothing is deleted",
+         with the highest (last term, last index) of all that are left. A folder that went back to a snapshot counts as lost. \
+         Pass --yes to continue; nothing is deleted",
         describe_source(data, survivor),
         survivor.epoch
     )
