@@ -119,7 +119,7 @@ fn find(mutant: Mutant) -> Option<Violation> {
         // In the first history, the attempt that has lost its result starts again before the wrong result is recorded.
         Mutant::SwapsResults => 2,
         // Only one in several hundred histories shows it, and the search would take minutes.
-        Mutant::SendsBeforeAnswer => simulator::limits::FIRST_SEED_WITH_SLOW_LINKS + 432,
+        Mutant::SendsBeforeAnswer => simulator::limits::FIRST_SEED_WITH_SLOW_LINKS + 117,
         _ if mutant >= Mutant::HaveBeforeSync => FIRST_SEED_WITH_FILES,
         _ if mutant >= Mutant::ReadsOldLedger => FIRST_SEED_WITH_WORKERS,
         _ if mutant >= Mutant::IgnoresArrivingEntry => simulator::limits::FIRST_SEED_WITH_SLOW_LINKS,
