@@ -65,6 +65,10 @@ impl Master {
 
     /// Requeues the lost attempts of a node, each attempt once.
     pub(crate) fn requeue_lost(&mut self, ledger: &Ledger, node: NodeId) {
+        // The node's reports are ignored meanwhile, so its silence proves nothing.
+        if self.awaits_adoption(node) {
+            return;
+        }
         let peer = self.peers.get(&node);
         let is_silent = peer.is_none_or(|peer| !peer.status.alive);
         let known_boot = peer.map_or(Boot(0), |peer| peer.boot);

@@ -92,6 +92,20 @@ fn an_adopted_attempt_keeps_its_slot_and_ends_as_the_only_one() {
 }
 
 #[test]
+fn a_node_loses_no_attempt_while_the_leader_is_slow_to_apply_its_adoption() {
+    let mut scene = scene();
+    let job = scene.submit(spec("echo"));
+    restart_with_attempts(&mut scene);
+    bert(&mut scene).cut = false;
+    scene.forward(BERT, Request::Adopt { since: Boot(1) });
+    for _ in 0..2 * LIVENESS_MS / scene.settings.tick_ms {
+        scene.master.tick(&scene.ledger);
+    }
+    scene.process();
+    assert_eq!(scene.ledger.attempts_on(BERT).collect::<Vec<_>>(), [(first(job), Boot(2))]);
+}
+
+#[test]
 fn an_assignment_that_meets_a_handover_goes_to_the_next_run() {
     let mut scene = scene();
     let mut once = spec("echo");

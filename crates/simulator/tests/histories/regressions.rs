@@ -79,6 +79,7 @@ const ONCE_BROKEN: &[(u64, usize, &str)] = &[
         "worker_is_empty: a new leader sent a snapshot before it could act (a fault of the check)",
     ),
     (2_318_351, 8, "load_is_harmless: requests timed out while those before them were being answered"),
+    (500_041, 4, "handover_keeps: a leader ignored reports during an adoption, and took that for silence"),
 ];
 
 #[test]
