@@ -40,9 +40,10 @@ struct Share {
     folder: TempDir,
 }
 
-fn mount(served: &Path, path: &str) -> Child {
+fn mount(served: &Path, path: &str, options: &[&str]) -> Child {
     fs::create_dir_all(path).unwrap();
-    let server = Command::new(BINDFS[0]).args(&BINDFS[1..]).arg(served).arg(path).spawn().unwrap();
+    let server =
+        Command::new(BINDFS[0]).args(&BINDFS[1..]).args(options).arg(served).arg(path).spawn().unwrap();
     eventually(|| Path::new(path).join("work").exists().then_some(()));
     server
 }
@@ -53,14 +54,16 @@ impl Share {
         let served = folder.path().join("served");
         fs::create_dir_all(served.join("work")).unwrap();
         let path = folder.path().join("share").to_str().unwrap().to_owned();
-        Self { server: mount(&served, &path), path, folder }
+        Self { server: mount(&served, &path, &[]), path, folder }
     }
 
     /// A share of this one. While this one hangs, its server accepts calls, which then survive KILL.
     fn passed_on(&self) -> Self {
         let folder = TempDir::new().unwrap();
         let path = folder.path().join("share").to_str().unwrap().to_owned();
-        Self { server: mount(Path::new(&self.path), &path), path, folder }
+        // With one thread, the server accepts only the first call, and KILL ends those that wait behind it.
+        let server = mount(Path::new(&self.path), &path, &["--multithreaded"]);
+        Self { server, path, folder }
     }
 
     fn signal(&self, signal: Signal) {
