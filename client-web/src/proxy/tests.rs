@@ -80,11 +80,8 @@ fn respond(behaviour: &Behaviour) -> Response {
     }
 }
 
-/// Returns an address without a listener.
-async fn closed_address() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    format!("http://{}", listener.local_addr().unwrap())
-}
+/// An address without a listener. The kernel never gives this port to a server that asks for a free one.
+const CLOSED_ADDRESS: &str = "http://127.0.0.1:1";
 
 fn stopped() -> Behaviour {
     Behaviour::Refuse(json!({"type": "/problems/stopped", "accepted": false}))
@@ -124,8 +121,8 @@ impl TestProxy {
 
 #[tokio::test]
 async fn a_call_goes_to_the_next_node_when_one_is_away_or_stopped_and_stays_there() {
-    let (away, silent, good) = (closed_address().await, node(stopped()).await, node(Behaviour::Accept).await);
-    let test_proxy = test_proxy(&[&away, &silent.url, &good.url]);
+    let (silent, good) = (node(stopped()).await, node(Behaviour::Accept).await);
+    let test_proxy = test_proxy(&[CLOSED_ADDRESS, &silent.url, &good.url]);
     for _ in 0..2 {
         let answer = test_proxy.call(Method::POST, "/api/v1/jobs?class=sh", "x y").await;
         assert_eq!(
@@ -165,13 +162,13 @@ async fn only_one_node_without_a_leader_holds_a_write_and_one_with_a_leader_stil
 
 #[tokio::test]
 async fn when_nobody_answers_only_what_was_handed_to_nobody_is_surely_not_accepted() {
-    let (away, silent) = (closed_address().await, node(stopped()).await);
-    let (status, problem) = test_proxy(&[&away, &silent.url]).submit().await;
+    let silent = node(stopped()).await;
+    let (status, problem) = test_proxy(&[CLOSED_ADDRESS, &silent.url]).submit().await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!((&problem["type"], &problem["accepted"]), (&json!("/problems/no-quorum"), &json!(false)));
 
     let cut = node(Behaviour::Cut).await;
-    let (status, problem) = test_proxy(&[&cut.url, &away]).submit().await;
+    let (status, problem) = test_proxy(&[&cut.url, CLOSED_ADDRESS]).submit().await;
     assert_eq!(
         (status, &problem["type"]),
         (StatusCode::SERVICE_UNAVAILABLE, &json!("/problems/outcome-unknown"))
@@ -179,7 +176,7 @@ async fn when_nobody_answers_only_what_was_handed_to_nobody_is_surely_not_accept
     assert!(problem["accepted"].is_null() && problem["id"].is_null(), "{problem}");
 
     let unsure = node(Behaviour::Refuse(json!({"type": "/problems/outcome-unknown", "id": ID}))).await;
-    let (_, problem) = test_proxy(&[&away, &unsure.url]).submit().await;
+    let (_, problem) = test_proxy(&[CLOSED_ADDRESS, &unsure.url]).submit().await;
     assert_eq!((&problem["type"], &problem["id"]), (&json!("/problems/outcome-unknown"), &json!(ID)));
     let (_, problem) = test_proxy(&[&cut.url, &unsure.url]).submit().await;
     assert!(problem["id"].is_null(), "it may bear the id of either try: {problem}");
@@ -187,8 +184,8 @@ async fn when_nobody_answers_only_what_was_handed_to_nobody_is_surely_not_accept
 
 #[tokio::test]
 async fn the_lines_of_a_job_name_it_and_the_port_it_was_sent_to() {
-    let (away, good) = (closed_address().await, node(Behaviour::Accept).await);
-    let test_proxy = test_proxy(&[&away, &good.url]);
+    let good = node(Behaviour::Accept).await;
+    let test_proxy = test_proxy(&[CLOSED_ADDRESS, &good.url]);
     test_proxy.submit().await;
     test_proxy.call(Method::GET, "/api/v1/jobs", "").await;
     let port = good.url.rsplit(':').next().unwrap();

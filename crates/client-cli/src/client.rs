@@ -331,11 +331,10 @@ mod tests {
     async fn each_kind_of_failure_has_its_exit_code() {
         let no_quorum = r#"{"type":"/problems/no-quorum","status":503,"detail":"no leader"}"#;
         let invalid = r#"{"type":"/problems/invalid","status":422,"detail":"bad"}"#;
-        let gone = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
         for (url, exit) in [
             (server(503, no_quorum).await, Exit::NoQuorum),
             (server(422, invalid).await, Exit::Usage),
-            (format!("http://{gone}"), Exit::Error),
+            ("http://127.0.0.1:1".to_owned(), Exit::Error),
         ] {
             let error =
                 ApiClient::new(vec![url]).unwrap().json::<()>(ApiRequest::get("/x")).await.unwrap_err();

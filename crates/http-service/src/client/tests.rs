@@ -28,11 +28,8 @@ async fn server(answers: &'static [(u16, &'static str)]) -> (String, Keys) {
     (at, keys)
 }
 
-/// An address without a listener.
-async fn closed_address() -> String {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    format!("http://{}", listener.local_addr().unwrap())
-}
+/// An address without a listener. The kernel never gives this port to a server that asks for a free one.
+const CLOSED_ADDRESS: &str = "http://127.0.0.1:1";
 
 const STOPPED: &str = r#"{"type":"/problems/stopped","title":"stopped","status":503,"detail":"stopped"}"#;
 const NO_QUORUM: &str = r#"{"type":"/problems/no-quorum","title":"","status":503,"detail":"no leader"}"#;
@@ -43,7 +40,7 @@ const INVALID: &str = r#"{"type":"/problems/invalid","status":422,"detail":"bad"
 async fn the_next_server_is_asked_under_the_same_key_and_stays_preferred() {
     let (stopped, first_keys) = server(&[(503, STOPPED)]).await;
     let (good, keys) = server(&[(201, r#"{"id":"x"}"#)]).await;
-    let api = ApiClient::new(vec![closed_address().await, stopped, good.clone()]).unwrap();
+    let api = ApiClient::new(vec![CLOSED_ADDRESS.to_owned(), stopped, good.clone()]).unwrap();
     let answer = api.json::<Value>(ApiRequest::post("/api/v1/jobs", "k1")).await.unwrap();
     assert_eq!(answer["id"], "x");
     assert_eq!(
@@ -59,7 +56,7 @@ async fn a_node_that_is_cut_off_from_the_leader_stands_for_itself_alone() {
     let (good, _) = server(&[(201, r#"{"id":"x"}"#)]).await;
     let api = ApiClient::new(vec![cut_off.clone(), good]).unwrap();
     assert_eq!(api.json::<Value>(ApiRequest::post("/api/v1/jobs", "k3")).await.unwrap()["id"], "x");
-    let alone = ApiClient::new(vec![cut_off, closed_address().await]).unwrap();
+    let alone = ApiClient::new(vec![cut_off, CLOSED_ADDRESS.to_owned()]).unwrap();
     let error = alone.json::<Value>(ApiRequest::get("/x")).await.unwrap_err();
     assert!(error.to_string().contains("no leader"), "{error}");
 }
@@ -95,7 +92,7 @@ async fn a_write_that_a_node_may_have_got_ends_with_an_unknown_outcome_whatever_
         }
     });
     let (without_leader, _) = server(&[(503, NO_QUORUM)]).await;
-    let closed = closed_address().await;
+    let closed = CLOSED_ADDRESS.to_owned();
     for (servers, kind) in [
         (vec![cutting.clone()], Some(ProblemKind::OutcomeUnknown)),
         (vec![cutting.clone(), without_leader.clone()], Some(ProblemKind::OutcomeUnknown)),
@@ -148,7 +145,7 @@ async fn a_refusal_says_what_is_wrong_and_whether_a_repeat_may_help() {
         (no_quorum, "no leader (503 no-quorum)", true),
         (invalid, "priority is 0 to 9", false),
         (full, "busy (429 Too Many Requests)", true),
-        (closed_address().await, "no node answered", true),
+        (CLOSED_ADDRESS.to_owned(), "no node answered", true),
     ] {
         let error = ApiClient::new(vec![at]).unwrap().json::<Value>(ApiRequest::get("/x")).await.unwrap_err();
         assert!(error.to_string().contains(part), "{error}");
