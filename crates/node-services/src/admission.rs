@@ -3,6 +3,7 @@
 pub(crate) mod cache;
 pub mod feasibility;
 mod files;
+mod keys;
 mod level;
 pub mod packages;
 mod parents;
@@ -67,8 +68,11 @@ pub async fn submit(client: &NodeClient, mut request: Request, with_job: bool) -
         if level::has_client_fields(&request) {
             Box::pin(level::fit_client_fields(client, &mut request)).await;
         }
-        if request.jobs().iter().any(|job| !job.extensions.stored_files.is_empty()) {
-            Box::pin(files::place(client, &mut request)).await?;
+        if request.jobs().iter().any(|job| !job.extensions.stored_files.is_empty())
+            && let Err(unplaced) = Box::pin(files::place(client, &mut request)).await
+        {
+            let answer = Box::pin(keys::known_answer(client, &request)).await?.ok_or(unplaced)?;
+            return Ok(Admitted { answer, snapshot: None, warnings });
         }
         let newer = level::newer_fields(&request);
         if !newer.is_empty() {

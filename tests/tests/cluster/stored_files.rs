@@ -6,7 +6,7 @@ use std::net::TcpStream;
 
 use reqwest::Method;
 use serde_json::json;
-use tests::client::id;
+use tests::client::{answer, http, id, problem};
 use tests::{Cluster, Plan, eventually};
 
 use crate::backup::{fails, succeeds, typed};
@@ -334,6 +334,44 @@ async fn without_room_an_upload_is_refused_and_a_result_waits_for_a_cleaning() {
         cluster.get(1, &format!("/api/v1/jobs/{}/files/old", first.trim())).await.expect("an answer").0,
         410
     );
+}
+
+#[tokio::test]
+async fn a_known_key_is_answered_without_its_files_and_a_new_one_is_not() {
+    let cluster = Cluster::start(Plan::of(2).flag("--voters=1").flag("--replicas=1")).await;
+    let sum = make(&cluster, "data", 1).await;
+    succeeds(&cluster, &format!("curl -fsST data {}/api/v1/files", cluster.node(1).url())).await;
+    let send = async |k: usize, path: &str, key: &str, payload: &str| {
+        let file = json!({"file": sum});
+        let job = json!({"class": "sh", "payload": payload, "stdin": file, "files": {"in": file}});
+        let body = if path == "jobs" { job } else { json!([job, job]) };
+        let request = http().post(format!("{}/api/v1/{path}", cluster.node(k).url())).json(&body);
+        let (status, body) = answer(request.header("idempotency-key", key)).await.expect("an answer");
+        (status.as_u16(), body)
+    };
+    let (_, job) = send(1, "jobs", "one", "true").await;
+    let (_, batch) = send(1, "jobs/batch", "two", "true").await;
+    for id in [&job["id"], &batch["ids"][0], &batch["ids"][1]] {
+        cluster.client(1).ended(id.as_str().expect("an id")).await;
+    }
+    let fields = async || cluster.get(2, &format!("/api/v1/jobs/{}/fields", id(&job))).await.expect("fields");
+    let submitted = fields().await;
+    let expire = format!("understudy disk clean --before 0s --files-only --yes; rm -f */files/{sum}");
+    succeeds(&cluster, &expire).await;
+    assert_eq!(fields().await, submitted);
+    for k in cluster.all() {
+        for (path, key, earlier, first) in
+            [("jobs", "one", &job, &job["id"]), ("jobs/batch", "two", &batch, &batch["ids"][0])]
+        {
+            let (status, again) = send(k, path, key, "true").await;
+            let is_same = ["id", "ids", "batch"].iter().all(|name| again[name] == earlier[name]);
+            assert!(status == 200 && is_same, "{again}");
+            let (_, other) = send(k, path, key, "false").await;
+            assert_eq!((problem(&other), &other["id"]), ("key-reused", first));
+            let (_, new) = send(k, path, "new", "true").await;
+            assert_eq!(new["errors"][0]["code"], "file-missing", "{new}");
+        }
+    }
 }
 
 #[tokio::test]

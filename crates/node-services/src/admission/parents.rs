@@ -53,14 +53,8 @@ pub(super) async fn look_up(client: &NodeClient, request: &mut Request) -> Resul
     let patience = Duration::from_millis(limits::WRITE_TIMEOUT_MS);
     let detail = "the jobs in after are unknown, because no majority can be reached; repeating is safe";
     let view = client.majority_view(patience, detail).await?;
-    let key = match request {
-        Request::Submit { key, .. } => key.as_deref(),
-        Request::SubmitAll(batch) => batch.key.as_deref(),
-        Request::SubmitBatch(round) => round.jobs.key.as_deref(),
-        _ => None,
-    };
     // The answer to a repeated request does not depend on its parents, which may be forgotten by now.
-    if key.is_some_and(|key| view.ledger.job_of_key(key).is_some()) {
+    if super::keys::of(request).is_some_and(|(key, _)| view.ledger.job_of_key(key).is_some()) {
         return Ok(());
     }
     let (mut known, mut errors) = (BTreeMap::new(), Vec::new());
