@@ -2,6 +2,7 @@
 
 use protocol::JobSpec;
 use protocol::item::{PathPart, VARIABLE};
+use protocol::submit::modules;
 
 /// Characters of the payload shown with a job.
 const EXCERPT_CHARS: usize = 200;
@@ -66,10 +67,8 @@ fn with_values(line: &str) -> String {
 /// The first characters of a payload.
 #[must_use]
 pub fn excerpt(payload: &[u8]) -> String {
-    String::from_utf8_lossy(&payload[..payload.len().min(EXCERPT_CHARS * 4)])
-        .chars()
-        .take(EXCERPT_CHARS)
-        .collect()
+    let head = String::from_utf8_lossy(&payload[..payload.len().min(EXCERPT_CHARS * 4)]);
+    modules::public_head(&head).chars().take(EXCERPT_CHARS).collect()
 }
 
 #[cfg(test)]

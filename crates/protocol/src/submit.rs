@@ -23,6 +23,7 @@ mod files;
 mod input_from;
 mod key_limits;
 mod listed_items;
+pub mod modules;
 mod packages;
 mod parents;
 mod pipeline;

@@ -13,7 +13,7 @@ use http_service::{Problem, ProblemKind};
 use node::NodeView;
 use node_services::stored_files::{StoredReader, check_kept, place_problem, store};
 use protocol::stored_file::TOP_FOLDER;
-use protocol::submit::is_file_name;
+use protocol::submit::{is_file_name, modules};
 use protocol::{FileKind, Job, StoredFile};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
@@ -22,6 +22,7 @@ use super::results::archive_permit;
 use super::{content, pictures};
 use crate::context::ApiContext;
 use crate::http::call::Call;
+use crate::http::owners;
 use crate::http::response::Reply;
 
 /// Longest wait until an archive may be read.
@@ -32,7 +33,11 @@ pub(crate) async fn of_job(context: &ApiContext, view: &NodeView, job: &Job, cal
     let (name, given) = (call.rest(), &job.spec.extensions);
     let mut sides: Vec<(&BTreeMap<String, Bytes>, &[StoredFile])> = Vec::new();
     sides.extend(job.result.as_ref().map(|result| (&result.files, &result.stored_files[..])));
-    sides.push((&given.files, &given.stored_files));
+    if owners::sees_private(call.caller(), &job.spec.submitter)
+        || !modules::are_in_input(&job.spec.payload, name)
+    {
+        sides.push((&given.files, &given.stored_files));
+    }
     for (inline, stored) in sides {
         if let Some(bytes) = inline.get(name).filter(|_| is_file_name(name)) {
             let read = |range: Range<u64>| bytes.slice(range.start as usize..range.end as usize).into();

@@ -24,10 +24,16 @@ pub(crate) async fn identity(call: Call) -> Reply {
     Ok(response::json(&Identity { name: caller.name().map(String::from), role: caller.role().word().into() }))
 }
 
-/// Hides the values of variables in the fields of a job, unless the caller is its owner or an admin.
+/// Whether the caller may see the values of variables and the Python modules in the jobs of this owner.
+pub(crate) fn sees_private(caller: &Caller, owner: &str) -> bool {
+    caller.only_submitter().is_none_or(|name| name == owner)
+}
+
+/// Hides what the caller may not see in the fields of a job.
 pub(crate) fn hide_from(caller: &Caller, job: &mut Map<String, Value>) {
-    let owner = job.get("submitter").and_then(Value::as_str);
-    if caller.only_submitter().is_some_and(|name| Some(name) != owner) {
+    let owner = job.get("submitter").and_then(Value::as_str).unwrap_or_default();
+    if !sees_private(caller, owner) {
+        protocol::submit::modules::hide(job);
         protocol::submit::hide_variables(job);
     }
 }

@@ -19,7 +19,7 @@ use node::json::{self, JobDetail};
 use node_services::problem;
 use node_services::retry::{Lineage, add_runs};
 use protocol::closed_folders::advice_in;
-use protocol::submit::fields_of;
+use protocol::submit::{fields_of, modules};
 use protocol::why::WhyCode;
 use protocol::{AttemptRef, AttemptState, Job, JobId, limits};
 use tokio::time::Instant;
@@ -133,8 +133,11 @@ fn files_kept_until(context: &ApiContext, FoundJob { job, view, .. }: &FoundJob)
 
 pub(crate) async fn payload(context: ApiContext, call: Call) -> Reply {
     let found = named(&context, &call).await?;
-    let response = raw(found.job.spec.payload.clone());
-    Ok(found.answer(response))
+    let mut payload = found.job.spec.payload.clone();
+    if !owners::sees_private(call.caller(), &found.job.spec.submitter) {
+        payload = modules::public_payload(&payload).map_or(payload, Bytes::from);
+    }
+    Ok(found.answer(raw(payload)))
 }
 
 /// `GET /jobs/{id}/fields`: the job as it was submitted. It can be sent again.

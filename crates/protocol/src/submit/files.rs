@@ -119,6 +119,9 @@ impl FieldReader<'_> {
                 "must be {\"file\": \"sha256:…\"}, also with \"executable\": true, or {\"archive\": \"sha256:…\"}".to_string()
             }
             Ok(sum) => return Some(StoredFile { name: name.to_string(), kind, sum, bytes: 0 }),
+            Err(_) if value[member] == super::HIDDEN_VALUE => {
+                "is hidden, because it was read from somebody else's job".to_string()
+            }
             Err(error) => error.to_string(),
         };
         self.add_error(field, detail, None);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use protocol::submit::modules;
 use protocol::{Job, JobId, JobState, NodeId, Revision};
 use sqlx::{QueryBuilder, Sqlite};
 
@@ -47,8 +48,8 @@ impl DetailFilter {
         if self.search.is_empty() {
             return true;
         }
-        let payload = &job.spec.payload[..job.spec.payload.len().min(EXCERPT_BYTES)];
-        let mut parts = vec![search_text(job), String::from_utf8_lossy(payload).to_lowercase()];
+        let payload = String::from_utf8_lossy(&job.spec.payload[..job.spec.payload.len().min(EXCERPT_BYTES)]);
+        let mut parts = vec![search_text(job), modules::public_head(&payload).to_lowercase()];
         parts.extend(job.spec.args.iter().map(|arg| arg.to_lowercase()));
         if let Some(result) = job.result.as_ref().filter(|_| job.state == JobState::Failed) {
             let error = result.error.as_deref().unwrap_or_default();
