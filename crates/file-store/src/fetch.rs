@@ -85,7 +85,7 @@ impl FileStore {
                 }
                 Err((ErrorKind::NotConnected, _)) => drop(from.remove(0)),
                 Err((_, error)) => {
-                    tracing::warn!(name: "files", "writing {sum} to {}: {error}", self.0.folder.settings.folder.display());
+                    tracing::warn!(name: "files", "writing {sum:?} to {}: {error}", self.0.folder.settings.folder.display());
                     return CopyState::Failed;
                 }
             }
@@ -160,10 +160,11 @@ impl FileStore {
         }
     }
 
-    /// Promises to keep these files on this node for [`FileStore::promise_time`]. Returns those that it does not have.
+    /// Promises to keep these files at [`FileStore::path_of`] for [`FileStore::promise_time`]. Returns those
+    /// that this node does not have, or cannot link there.
     pub async fn keep_here(&self, mut sums: Vec<FileSum>) -> Vec<FileSum> {
         self.with_folder(move |folder| {
-            sums.retain(|sum| folder.promise(*sum).is_none());
+            sums.retain(|sum| folder.promise(*sum).is_none() || !folder.link(*sum));
             sums
         })
         .await
@@ -175,10 +176,10 @@ impl FileStore {
         std::time::Duration::from_millis(self.0.folder.settings.times.promise_ms())
     }
 
-    /// Where this node's copy of a file is, if it has one. Nothing may write to it.
+    /// Where programs read a file after [`FileStore::keep_here`]. Nothing may write to it.
     #[must_use]
     pub fn path_of(&self, sum: FileSum) -> PathBuf {
-        let path = self.0.folder.path(sum);
+        let path = self.0.folder.link_path(sum);
         std::path::absolute(&path).unwrap_or(path)
     }
 

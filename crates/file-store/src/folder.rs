@@ -1,20 +1,25 @@
 //! The folder of the store. Its calls block.
 //!
 //! ```text
-//!   SUM          whole and synced, named by 64 digits
-//!   parts/SUM    the beginning of a file that arrives, or whose transfer was cut
+//!   SUM                 whole and synced, named by 64 digits
+//!   parts/SUM           the beginning of a file that arrives, or whose transfer was cut
+//!   .understudy-HALF    a hard link to a file that programs read in place, named by the last 32 digits
 //! ```
+//!
+//! Whoever knows a checksum can read the file, so neither logs nor programs get a whole one. A symbolic link
+//! would show it to a program that resolves its path.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use file_policy::{DiskState, Evidence, Holdings, Purpose, Room};
 use parking_lot::Mutex;
 use protocol::FileSum;
+use protocol::submit::modules::INPUT_PREFIX;
 use tokio::sync::{Notify, watch};
 
 use crate::limits::FILES;
@@ -53,6 +58,7 @@ pub(crate) struct FileFolder {
 impl FileFolder {
     /// Reads the names. A folder that does not exist is made for its first file.
     pub(crate) fn open(settings: StoreSettings) -> io::Result<Self> {
+        remove_stray_links(&settings.folder);
         let mut holdings = Holdings::new(settings.times, None);
         for (sum, file) in list(&settings.folder)? {
             let age = file.modified().ok().and_then(|time| time.elapsed().ok()).unwrap_or_default();
@@ -63,7 +69,7 @@ impl FileFolder {
             File::open(&settings.folder)?.sync_all()?;
         }
         let idle = |(sum, file): (FileSum, fs::Metadata)| {
-            let reserved_bytes = file.len().max(std::os::unix::fs::MetadataExt::blocks(&file) * 512);
+            let reserved_bytes = file.len().max(file.blocks() * 512);
             (sum, PartState { reserved_bytes, written: watch::channel(file.len()).1, used_ms: 0 })
         };
         let parts = Mutex::new(list(&settings.folder.join(PARTS))?.into_iter().map(idle).collect());
@@ -81,6 +87,26 @@ impl FileFolder {
 
     pub(crate) fn part_path(&self, sum: FileSum) -> PathBuf {
         self.settings.folder.join(PARTS).join(sum.digits())
+    }
+
+    pub(crate) fn link_path(&self, sum: FileSum) -> PathBuf {
+        self.settings.folder.join(format!("{INPUT_PREFIX}{}", &sum.digits()[32..]))
+    }
+
+    /// Makes the link to a file, unless it exists. Returns false if that fails.
+    pub(crate) fn link(&self, sum: FileSum) -> bool {
+        let link = self.link_path(sum);
+        if link.exists() {
+            return true;
+        }
+        let _change = self.change.lock();
+        fs::hard_link(self.path(sum), &link).is_ok() || link.exists()
+    }
+
+    fn remove(&self, sum: FileSum) -> io::Result<()> {
+        // Most files have no link.
+        let _ = fs::remove_file(self.link_path(sum));
+        fs::remove_file(self.path(sum))
     }
 
     pub(crate) fn create(&self) -> io::Result<()> {
@@ -105,11 +131,11 @@ impl FileFolder {
     }
 
     pub(crate) fn remove_damaged(&self, sum: FileSum, why: &str) {
-        tracing::warn!(name: "files", "the copy of {sum} in {} {why}", self.settings.folder.display());
+        tracing::warn!(name: "files", "the copy of {sum:?} in {} {why}", self.settings.folder.display());
         let _change = self.change.lock();
         self.holdings.lock().remove(sum);
         // What cannot be removed is replaced when the file comes again.
-        let _ = fs::remove_file(self.path(sum));
+        let _ = self.remove(sum);
     }
 
     /// Moves a synced file with this sum into the store.
@@ -120,6 +146,11 @@ impl FileFolder {
         {
             let _change = self.change.lock();
             fs::rename(from, self.path(sum))?;
+            if self.link_path(sum).exists() {
+                // The link moves to the new copy in one step, because a program may open it at any time.
+                fs::hard_link(self.path(sum), from)?;
+                fs::rename(from, self.link_path(sum))?;
+            }
         }
         File::open(&self.settings.folder)?.sync_all()?;
         self.holdings.lock().add(sum, bytes, self.now_ms());
@@ -136,8 +167,8 @@ impl FileFolder {
             }
             holdings.remove(sum);
         }
-        if let Err(error) = fs::remove_file(self.path(sum)) {
-            tracing::warn!(name: "files", "deleting {}: {error}", self.path(sum).display());
+        if let Err(error) = self.remove(sum) {
+            tracing::warn!(name: "files", "deleting {sum:?} in {}: {error}", self.settings.folder.display());
         }
         true
     }
@@ -177,7 +208,18 @@ impl FileFolder {
     }
 }
 
-/// The files that are named by a sum. Others are never touched.
+/// Removes the links that have lost their file, as in a copied folder or under an older version.
+fn remove_stray_links(folder: &Path) {
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let is_link = entry.file_name().to_string_lossy().starts_with(INPUT_PREFIX);
+        if is_link && entry.metadata().is_ok_and(|file| file.nlink() == 1) {
+            // What cannot be removed is found again at the next start.
+            let _ = fs::remove_file(entry.path());
+        }
+    }
+}
+
+/// The files that are named by a sum.
 fn list(folder: &Path) -> io::Result<Vec<(FileSum, fs::Metadata)>> {
     let entries = match fs::read_dir(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -192,4 +234,34 @@ fn list(folder: &Path) -> io::Result<Vec<(FileSum, fs::Metadata)>> {
         files.extend(sum.zip(entry.metadata().ok().filter(fs::Metadata::is_file)));
     }
     Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_follows_its_file_and_goes_with_it() {
+        let top = tempfile::tempdir().unwrap();
+        let settings = || StoreSettings { folder: top.path().into(), ..StoreSettings::default() };
+        let folder = FileFolder::open(settings()).unwrap();
+        let sum = FileSum([7; 32]);
+        let add = |content: &str| {
+            let from = top.path().join("new");
+            fs::write(&from, content).unwrap();
+            folder.adopt(&from, &File::open(&from).unwrap(), sum, 4).unwrap();
+            assert!(folder.link(sum));
+        };
+        add("torn");
+        add("good");
+        FileFolder::open(settings()).unwrap();
+        assert_eq!(fs::read(folder.link_path(sum)).unwrap(), b"good");
+        folder.remove_damaged(sum, "is damaged");
+        assert!(!folder.link(sum));
+
+        add("good");
+        fs::remove_file(folder.path(sum)).unwrap();
+        FileFolder::open(settings()).unwrap();
+        assert_eq!(fs::read_dir(&top).unwrap().count(), 0);
+    }
 }

@@ -59,6 +59,7 @@ mod people;
 mod pipelines;
 mod placement;
 mod private_jobs;
+mod private_modules;
 mod programs;
 mod proxies;
 mod quiet;

@@ -133,7 +133,7 @@ impl ExecutorShared {
                     } else {
                         "there is no room for it here"
                     };
-                    tracing::warn!(name: "lacks", "Takes no jobs that need the file {name:?} ({content}): {why}");
+                    tracing::warn!(name: "lacks", "Takes no jobs that need the file {name:?} ({content:?}): {why}");
                 }
             }
         }

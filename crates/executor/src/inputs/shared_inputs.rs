@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::convert::Infallible;
 
 use file_store::FileStore;
+use protocol::submit::modules::INPUT_PREFIX;
 use protocol::{FileKind, FileSum, JobExtensions, JobSpec, StoredFile};
 
 use super::input_files::lacks;
@@ -13,13 +14,11 @@ use crate::attempt::no_outcome::InputError;
 
 /// Second line of a Python script that finds its shared inputs by [`VARIABLE`], and only reads them.
 const SECOND_LINE: &[u8] = b"# understudy: shared inputs";
-/// How the names of such inputs begin.
-const PREFIX: &str = ".understudy-";
 /// Has a line `NAME=PATH` for each. The command line would refuse an unknown variable that begins with `UNDERSTUDY_`.
 pub(crate) const VARIABLE: &str = "_UNDERSTUDY_SHARED";
 
 fn is_shared(file: &StoredFile) -> bool {
-    file.kind == FileKind::Plain && file.name.starts_with(PREFIX)
+    file.kind == FileKind::Plain && file.name.starts_with(INPUT_PREFIX)
 }
 
 /// The contents that the job asks to share.
@@ -52,6 +51,10 @@ pub(crate) async fn provide<'a>(
             store.obtain(file.sum, |_| {}).await.map_err(|lack| lacks(job, file, file.sum, lack))?;
         }
         lines += &format!("{}={path}\n", file.name);
+    }
+    // Links the fetched files. On a file system without hard links, the job gets copies.
+    if !absent.is_empty() && !store.keep_here(absent).await.is_empty() {
+        return Ok(Cow::Borrowed(job));
     }
     program.request.env.insert(VARIABLE.into(), lines);
     let mut rest = job.clone();
