@@ -1,7 +1,6 @@
 """A call in a chunk has the folder and the result files that its own job would have."""
 
 import contextlib
-import hashlib
 import multiprocessing
 import os
 import random
@@ -11,7 +10,7 @@ from pathlib import Path
 import pytest
 from conftest import Nodes
 
-from understudy import Cluster, Invalid, JobFailed, _runner_text, _submission
+from understudy import Cluster, JobFailed
 
 
 @pytest.fixture(scope="module")
@@ -142,28 +141,6 @@ def test_each_call_has_what_its_imports_made_and_can_start_processes(plain):
 
     batch = plain.batch(lambda number, made: call(number), [1, 2], chunksize=2, made=Importing())
     assert batch.results() == [(1, True), (2, True)]
-
-
-def test_the_runner_of_single_calls_is_that_of_the_keys_of_0_5_0():
-    assert (
-        hashlib.sha256(_runner_text.released_runner()).hexdigest()
-        == "5d13e0c050d2ea7f2eead0662341c01115b8d7730169c1f8d50ce1cc79fcc2e8"
-    )
-
-
-def test_a_key_finds_chunks_that_share_their_folder(plain, monkeypatch):
-    def as_released(submission, submit):
-        submission._program = submission._last_form
-        return submit()
-
-    fields = {"chunksize": 2, "outputs": "*.txt", "key": "released"}
-    with monkeypatch.context() as patch:
-        patch.setattr(_submission.Submission, "in_this_or_last_form", as_released)
-        first = plain.batch(write_own, range(3), **fields)
-    again = plain.batch(write_own, range(3), **fields)
-    assert (again.ids, len(again.save())) == (first.ids, 3)
-    with pytest.raises(Invalid):
-        plain.batch(write_own, range(4), **fields)
 
 
 def test_what_a_module_has_put_into_the_cache_of_home_lasts_for_the_chunk(plain):

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 from conftest import Nodes, eventually
 
-from understudy import Cluster, _submission
+from understudy import Cluster
 
 
 @pytest.fixture(scope="module")
@@ -94,19 +94,6 @@ def test_a_large_repeated_argument_that_the_generator_changes_is_warned_of(plain
     assert list(plain.map(lambda table, _: table[0], itertools.repeat(large), filling(large))) == [1, 2]
     with pytest.warns(RuntimeWarning, match="yield it from the generator"):
         plain.batch(lambda table, _: 0, itertools.repeat(large), filling(large), chunksize=2, held=True).cancel()
-
-
-def test_a_key_finds_the_items_as_the_last_release_has_sent_them(plain, monkeypatch):
-    def as_released(submission, submit):
-        submission._program = submission._last_form
-        return submit()
-
-    fields = {"chunksize": 2, "key": "released", "held": True}
-    with monkeypatch.context() as patch:
-        patch.setattr(_submission.Submission, "in_this_or_last_form", as_released)
-        first = plain.batch(shown, list(changing()), **fields)
-    assert plain.batch(shown, changing(), **fields).ids == first.ids
-    first.cancel()
 
 
 def test_a_size_that_goes_to_a_function_with_kwargs_is_warned_of(plain):

@@ -344,27 +344,6 @@ def test_a_chunk_reports_the_files_that_its_calls_have_left(url):
     assert json.loads(reported(Cluster(url).batch(call, ["a"], **fields)[0], "files-discarded")) == ["a", "kept"]
 
 
-def test_a_key_finds_the_jobs_of_the_last_release_and_continues_them(url, monkeypatch):
-    def call(number):
-        Path("out").touch()
-        return number, os.environ["UNDERSTUDY_JOB"]
-
-    def as_released(submission, submit):
-        submission._program = submission._last_form
-        return submit()
-
-    def run(count):
-        fields = {"workdir": ".", "outputs": "out", "chunksize": 2, "buffersize": 1}
-        many = list(Cluster(url).map(call, range(count), key="last many", **fields))
-        return [Cluster(url).submit(call, 1, key="last one").result(), *many]
-
-    with monkeypatch.context() as patch:
-        patch.setattr(_submission.Submission, "in_this_or_last_form", as_released)
-        first = run(2)
-    again = run(4)
-    assert again[:3] == first and [number for number, _ in again[3:]] == [2, 3]
-
-
 def test_an_exception_brings_all_its_own_values(url):
     class Slotted(Exception):
         __slots__ = ("node", "unset")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import collections
 import concurrent.futures
 import contextlib
-import functools
 import itertools
 import operator
 import os
@@ -21,18 +20,19 @@ from ._batch import Batch
 from ._capture import is_stable
 from ._chunks import Hint, auto_size, items_of, results
 from ._echo import Show
+from ._encoder import Chunks
 from ._errors import NotFound, UnderstudyError
 from ._feedback import Caller, Feedback, Group, chosen_group, telling_of_open_jobs
 from ._fields import JobFields, StrPath, converted, split_keywords, take_size
-from ._function import Chunks
 from ._generators import Generators
 from ._http import Nodes, read_token
 from ._job import Job
 from ._logins import find_login
 from ._preload import Preload
+from ._replay import Envelope
 from ._requirements import BUILT_IN_CLASSES, GivenPackages, read_packages
 from ._schedule import Schedule, local_zone
-from ._submission import BATCH_INLINE_BYTES, JOB_INLINE_BYTES, Submission, in_batches
+from ._submission import BATCH_INLINE_BYTES, JOB_INLINE_BYTES, Submission, in_chunks
 from ._waiter import Waiter
 from ._warnings import ClusterWarning, Warner, silenced_codes
 
@@ -121,9 +121,7 @@ class Cluster(concurrent.futures.Executor):
         """Submits one job. It is on the disks of a majority when this returns."""
         group = chosen_group.get() or _dask.group_for(program, self._caller) or self._caller.single_calls
         submission = self._submission(program, fields, JOB_INLINE_BYTES, group)
-        info = submission.in_either_form(
-            lambda: submission.send("POST", "/api/v1/jobs", submission.job([args], Chunks()), key=submission.key)
-        )
+        info = submission.send_job([args], Chunks(), submission.key).answer
         job = self._accept(info, submission, submission.warner)
         _dask.add(job)
         return job
@@ -174,30 +172,20 @@ class Cluster(concurrent.futures.Executor):
                 is_compared = submission.key or submission.shared.get("cache")
                 chunksize = auto_size(len(calls), 0 if is_compared else self._slots())
         size = 1 if chunksize == "auto" else int(chunksize)
-
-        def submit() -> tuple[Batch[Any], bool]:
-            batch: Batch[Any] = Batch(self._nodes, name, submission.warner, submission.feedback)
-            chunks = Chunks(submission.chunk_size(size), keeps_going, are_stable)
-            # All jobs are made first, so that a wrong argument leaves nothing submitted.
-            made = [(submission.job(chunk, chunks), items) for chunk, items in _in_chunks(calls, chunks.size)]
-            items = (items for _, items in made)
-            answers = []
-            parts = in_batches((job for job, _ in made), bool(submission.key), bool(submission.packages))
-            for number, jobs in enumerate(list(parts)):
-                key = submission.key and f"{submission.key}/{number}"
-                accepted = submission.send("POST", "/api/v1/jobs/batch", {**common, "jobs": jobs}, key=key)
-                answers.append(accepted)
-                batch.ids.append(accepted["batch"])
-                batch._jobs += self._follow(accepted["ids"], submission, submission.warner, items)
-            try:
-                submission.warner.warn_of_answers(*answers)
-            except ClusterWarning:
-                # A filter has made it an exception. `shutdown` must not wait for jobs that no node may ever run.
-                self._open_jobs.difference_update(batch._jobs)
-                raise
-            return batch, chunks.size > 1
-
-        return submission.in_either_form(submit)
+        batch: Batch[Any] = Batch(self._nodes, name, submission.warner, submission.feedback)
+        answers, is_chunked = [], False
+        for accepted in submission.send_batches(calls, Chunks(size, keeps_going, are_stable), common):
+            answers.append(accepted.answer)
+            is_chunked = accepted.is_chunked
+            batch.ids.append(accepted.answer["batch"])
+            batch._jobs += self._follow(accepted.answer["ids"], submission, submission.warner, iter(accepted.items))
+        try:
+            submission.warner.warn_of_answers(*answers)
+        except ClusterWarning:
+            # A filter has made it an exception. `shutdown` must not wait for jobs that no node may ever run.
+            self._open_jobs.difference_update(batch._jobs)
+            raise
+        return batch, is_chunked
 
     @overload  # type: ignore[override]
     def map(
@@ -254,20 +242,17 @@ class Cluster(concurrent.futures.Executor):
             raise ValueError('chunksize="auto" and webhook need all items at once, so they do not go with buffersize')
         submission = self._submission(program, fields, BATCH_INLINE_BYTES)
         # A key may belong to a chunk of the client 0.5.0 where this one makes a job for each call.
-        taken = chunksize if submission.key and submission.is_live else submission.chunk_size(chunksize)
-
-        def send(calls: list[tuple[Any, ...]], items: range) -> dict[str, Any]:
-            chunks = Chunks(submission.chunk_size(chunksize), is_stable=False)
-            key = submission.key and f"{submission.key}/{items.start}"
-            return submission.send("POST", "/api/v1/jobs", submission.job(calls[: chunks.size], chunks), key=key)
+        taken = chunksize if submission.key and submission.is_live else submission.chunk_size(chunksize, Envelope())
 
         def submitted() -> Iterator[tuple[Job[Any], bool]]:
-            for calls, items in _in_chunks(submission.calls(iterables), taken):
+            for calls, items in in_chunks(submission.calls(iterables), taken):
                 while calls:
-                    info = submission.in_this_or_last_form(functools.partial(send, calls, items))
-                    submission.warner.warn_of_answers(info)
-                    size = submission.chunk_size(chunksize)
-                    yield self._follow([info["id"]], submission, submission.warner, iter([items[:size]]))[0], size > 1
+                    key = submission.key and f"{submission.key}/{items.start}"
+                    accepted = submission.send_job(calls, Chunks(chunksize, is_stable=False), key)
+                    submission.warner.warn_of_answers(accepted.answer)
+                    size = len(accepted.items[0])
+                    (job,) = self._follow([accepted.answer["id"]], submission, submission.warner, iter([items[:size]]))
+                    yield job, accepted.is_chunked
                     calls, items = calls[size:], items[size:]
 
         further = submitted()
@@ -313,9 +298,8 @@ class Cluster(concurrent.futures.Executor):
         # Its jobs outlast this client.
         submission.reuse_id = ""
         given = {option: value for option, value in options.items() if value is not None}
-        answer = submission.send(
-            "PUT", schedule._path, {"cron": cron, "job": submission.job([args], Chunks()), **given}
-        )
+        (job,) = submission.encode([args], Chunks(), Envelope()).jobs
+        answer = submission.send("PUT", schedule._path, {"cron": cron, "job": job, **given}, Envelope())
         warner.warn_of_answers(answer)
         return schedule
 
@@ -415,14 +399,6 @@ class Cluster(concurrent.futures.Executor):
             job.add_done_callback(self._open_jobs.discard)
         self._waiter.add(jobs)
         return jobs
-
-
-def _in_chunks(calls: Iterable[tuple[Any, ...]], size: int) -> Iterator[tuple[list[tuple[Any, ...]], range]]:
-    """The calls of each job, with their places."""
-    left, first = iter(calls), 0
-    while chunk := list(itertools.islice(left, size)):
-        yield chunk, range(first, first + len(chunk))
-        first += len(chunk)
 
 
 def _results(batch: Batch[Any], is_chunked: bool, deadline: float | None, hint: Hint | None) -> Iterator[Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import dis
 import functools
 import importlib.util
@@ -30,21 +31,27 @@ _CACHED_FUNCTION = type(functools.cache(print))
 class Definitions:
     """What the picklers of one submission share."""
 
-    def __init__(self, own_module: str | None, is_compared: bool, opens_maps: bool, is_last_form: bool) -> None:
+    def __init__(self, own_module: str | None, is_compared: bool, opens_maps: bool, is_before_0_6: bool) -> None:
         #: Its functions and classes are sent although a node could import them.
         self.own_module = own_module
         #: For `key` and `cache`, the place of a function in its file must not count.
         self.is_compared = is_compared
         #: A result from the cache would not write to them.
         self.opens_maps = opens_maps
-        #: Whether the bytes must be those of the client 0.5.0.
-        self.is_last_form = is_last_form
+        #: Whether the bytes must be those of the clients 0.4.0 and 0.5.0.
+        self.is_before_0_6 = is_before_0_6
         #: The classes that were sent, by the names under which results refer to them.
         self.classes: dict[str, type] = {}
         #: Whether something was sent that `pickle` would find by importing `own_module`.
         self.replaces_import = False
         #: Modules that unpickling imports, and that `LivePickler.modules` lacks because keys of 0.5.0 cover that.
         self.further_modules: set[str] = set()
+
+    def copy(self) -> Definitions:
+        """The classes stay shared."""
+        other = copy.copy(self)
+        other.further_modules = set(self.further_modules)
+        return other
 
     def name_of(self, kind: type) -> str:
         name = f"{kind.__module__}:{kind.__qualname__}"
@@ -113,7 +120,7 @@ class LivePickler(cloudpickle.Pickler):  # type: ignore[misc]
                 return reduced
             # In place of a random identifier.
             make, (*args, _, extra), *rest = reduced
-            if not self._definitions.is_last_form:
+            if not self._definitions.is_before_0_6:
                 # Python notes them in the class when it first pickles an instance. That is no change of the function.
                 rest[0][0].pop("__slotnames__", None)
             return make, (*args, self._definitions.name_of(item), extra), *rest

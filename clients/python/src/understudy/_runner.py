@@ -295,7 +295,8 @@ class Call:
     def load_live(self) -> Any:
         call, shared = self.call, self.shared
         if "cloudpickle" not in sys.modules:
-            sys.path.insert(0, self.archive_path(call["cloudpickle"]))
+            part = self.main["_understudy_cloudpickle"]
+            sys.path.insert(0, self.archive_path(part if part.startswith(".") else base64.b64decode(part)))
         for file, lines in {**shared["lines"], **call["lines"]}.items():
             lines = {**shared["lines"].get(file, {}), **lines}
             linecache.cache[file] = (0, None, [lines.get(at + 1, "\n") for at in range(max(lines))], file)

@@ -19,12 +19,6 @@ from . import (
 
 
 @functools.cache
-def released_runner() -> bytes:
-    """Keys of the client 0.5.0 depend on this exact text."""
-    return inspect.getsource(_runner).encode()
-
-
-@functools.cache
 def runner(is_chunk: bool) -> bytes:
     """The released text, followed by the parts that extend it."""
     parts = [_runner_imports, _runner_caller, _runner_guard, _runner_loader, _runner_top, _runner_call]
@@ -32,4 +26,7 @@ def runner(is_chunk: bool) -> bytes:
     text = "".join(map(inspect.getsource, parts))
     text = re.sub(r"^from (__future__|\._runner\w*) import .*", "", text, flags=re.M)
     text += "\nLiveUnpickler = TopUnpickler"
-    return released_runner() + f"{text}\nCall = {'Chunk' if is_chunk else 'FullCall'}\nstart_process()\n".encode()
+    return (
+        inspect.getsource(_runner).encode()
+        + f"{text}\nCall = {'Chunk' if is_chunk else 'FullCall'}\nstart_process()\n".encode()
+    )

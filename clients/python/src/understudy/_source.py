@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import copy
 import functools
 import inspect
 import symtable
@@ -42,6 +43,12 @@ class Source:
         self._definitions: list[str] = []
         #: Why the text may not give the objects that this program has.
         self.difference: str | None = None
+
+    def copy(self) -> Source:
+        other = copy.copy(self)
+        other._seen, other._defined = set(self._seen), dict(self._defined)
+        other._imports, other._definitions = set(self._imports), list(self._definitions)
+        return other
 
     def text(self) -> str:
         return "\n".join([HEAD + OWN_MODULES + "\n".join(sorted(self._imports)), *self._definitions])

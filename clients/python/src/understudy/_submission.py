@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
-import hashlib
+import dataclasses
+import itertools
 import pickle
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from . import _caller, _older_nodes, _packages
 from ._capture import Capture, is_stable, originals
-from ._earlier_top import has_top, with_earlier_top
-from ._errors import Invalid, Refused
+from ._encoder import Chunks, Encoder
+from ._errors import Invalid
 from ._exclude import Exclusions
 from ._feedback import Feedback, Group
 from ._files import Sender
-from ._function import Chunks, Function
+from ._function import Function
 from ._http import encode
+from ._modules import OwnModules
 from ._programs import Script
+from ._replay import Encoding, Envelope, read_envelope
 from ._requirements import REQUIREMENTS_BYTES, Packages
 from ._runner_call import REUSE_VARIABLE
 from ._runner_caller import CALLER_VARIABLE
@@ -25,7 +27,6 @@ from ._runner_caller import CALLER_VARIABLE
 if TYPE_CHECKING:
     from ._cluster import Cluster
 
-T = TypeVar("T")
 
 #: The limits of one batch of the cluster, with room for its name.
 BATCH_JOBS = 10_000
@@ -37,8 +38,27 @@ EXCLUDE_BYTES = 16 << 10
 #: Files up to this size are part of their job. Those of a batch would be repeated in each job.
 JOB_INLINE_BYTES = 256 << 10
 BATCH_INLINE_BYTES = 1 << 10
-#: The SHA-256 of the runner in the jobs of the client 0.4.0.
-OLD_RUNNER_SUM = "0c42b4d75a0a5d4dafae4ecdde4ea030e22c4e45b496a6e441823f616fbb9919"
+
+
+@dataclasses.dataclass
+class Encoded:
+    """Some calls as jobs."""
+
+    envelope: Envelope
+    jobs: list[dict[str, Any]]
+    #: For each job, the places of its calls.
+    items: list[range]
+    #: Whether the result of each job is a list of results.
+    is_chunked: bool
+
+
+@dataclasses.dataclass
+class Accepted:
+    """A job or a batch that the cluster has."""
+
+    answer: dict[str, Any]
+    items: list[range]
+    is_chunked: bool
 
 
 class Submission:
@@ -61,8 +81,7 @@ class Submission:
         self.feedback.has_same_packages = bool(packages and packages.installed)
         outputs = fields.get("outputs", [])
         given = dict(fields)
-        runs_top = cluster._runs_module_top
-        self._program = Function(program, keywords, fields, runs_top) if callable(program) else Script(program, fields)
+        self._program = Function(program, keywords, fields) if callable(program) else Script(program, fields)
         self.module = self._program.module if isinstance(self._program, Function) else None
         self.key: str | None = fields.pop("key", None)
         if self.key is not None and not (self.key and self.key.isascii() and self.key.isprintable()):
@@ -81,16 +100,17 @@ class Submission:
             fields.update(sender.stdin(fields.pop("stdin")))
         self.shared = fields
         self.sent = sender.sent
-        preparation = (sender, inline_bytes, cluster._preload, self.warner, bool(self.reuse_id))
-        self._this_form = self._program
-        #: The function as the client 0.5.0 sent it. It is made first, because generators and pickling change objects.
-        self._last_form: Function | None = None
+        self._preload, self._modules = cluster._preload, OwnModules(self.warner)
+        #: The function as clients before 0.6.0 sent it. It comes first, because generators and pickling change objects.
+        self._old_function: Function | None = None
         if self.key and callable(program) and not self.packages:
-            self._last_form = Function(program, keywords, given, runs_top=False)
-            self._last_form.is_last_form = True
-            self._last_form.prepare(*preparation)
-        #: Whether a function travels as the live object, and not only as source text.
-        self.is_live = isinstance(self._program, Function) and self._program.prepare(*preparation)
+            self._old_function = Function(program, keywords, given)
+            self._old_function.prepare(sender, inline_bytes, runs_top=False, is_before_0_6=True)
+        if isinstance(self._program, Function):
+            self._program.prepare(sender, inline_bytes, cluster._runs_module_top)
+        self.is_live = isinstance(self._program, Function) and self._program.is_live
+        #: The encoder of new jobs, and that of the last earlier job.
+        self._encoders = [(Envelope(), self._new_encoder(Envelope()))]
         self._logging = _caller.logging_line() if self.is_live else ""
         self._capture: Capture | None = None
 
@@ -103,91 +123,120 @@ class Submission:
         """The arguments of each call for `job`, which sends them as they were yielded."""
         if isinstance(self._program, Script) or all(map(is_stable, iterables)):
             return zip(*iterables, strict=False)
-        self._capture = self._program.capture() if self.is_live else Capture((), lambda: False)
+        self._capture = self._program.capture()
         return self._capture.calls(iterables)
 
-    def chunk_size(self, wanted: int) -> int:
+    def chunk_size(self, wanted: int, envelope: Envelope) -> int:
         """How many calls a job makes."""
-        is_possible = self.is_live and isinstance(self._program, Function) and self._program.allows_chunks
-        return wanted if is_possible else 1
+        encoder = self._encoder(envelope)
+        return wanted if isinstance(encoder, Encoder) and encoder.allows_chunks else 1
 
-    def in_this_or_last_form(self, submit: Callable[[], T]) -> T:
-        """If the key belongs to another request, that may have the same calls from the client 0.5.0."""
-        # With `buffersize`, that client may have submitted only the first jobs.
-        self._program = self._this_form
+    def _encoder(self, envelope: Envelope) -> Encoder | Script:
+        for known, encoder in self._encoders:
+            if known == envelope:
+                return encoder
+        encoder = self._new_encoder(envelope)
+        self._encoders[1:] = [(envelope, encoder)]
+        return encoder
+
+    def _new_encoder(self, envelope: Envelope) -> Encoder | Script:
+        if isinstance(self._program, Script):
+            return self._program
+        function = self._program
+        if self._old_function and envelope.encoding < Encoding.V0_6:
+            function = self._old_function
+        return Encoder(function, envelope, self._modules, self._preload, bool(self.reuse_id))
+
+    def encode(self, calls: Iterable[tuple[Any, ...]], chunks: Chunks, envelope: Envelope) -> Encoded:
+        encoder = self._encoder(envelope)
+        chunks = dataclasses.replace(chunks, size=self.chunk_size(chunks.size, envelope))
+        encoded = Encoded(envelope, [], [], chunks.size > 1)
+        for chunk, items in in_chunks(calls, chunks.size):
+            encoded.jobs.append(self._job(encoder, chunk, chunks, envelope))
+            encoded.items.append(items)
+        return encoded
+
+    def send_job(self, calls: Sequence[tuple[Any, ...]], chunks: Chunks, key: str | None) -> Accepted:
+        """Submits as many of the first calls as one job makes."""
+
+        def send(envelope: Envelope) -> Accepted:
+            encoded = self.encode(calls[: self.chunk_size(chunks.size, envelope)], chunks, envelope)
+            (job,) = envelope.with_preloaded(encoded.jobs)
+            return Accepted(self.send("POST", "/api/v1/jobs", job, envelope, key), encoded.items, encoded.is_chunked)
+
+        return self._with_replay(send, Envelope())
+
+    def send_batches(
+        self, calls: Iterable[tuple[Any, ...]], chunks: Chunks, common: Mapping[str, object]
+    ) -> Iterator[Accepted]:
+        """Each batch has a key of its own, so each may be new or of any earlier run. A key needs a list of calls."""
+        # All jobs are made first, so that a wrong argument leaves nothing submitted.
+        new = earlier = self.encode(calls, chunks, Envelope())
+        sent_batches = sent_jobs = 0
+
+        def send(envelope: Envelope) -> Accepted:
+            nonlocal earlier
+            if envelope not in (new.envelope, earlier.envelope):
+                earlier = self.encode(calls, chunks, envelope)
+            encoded = new if envelope == new.envelope else earlier
+            left = envelope.with_preloaded(encoded.jobs[sent_jobs:])
+            jobs = next(in_batches(left, bool(self.key), bool(self.packages)), [])
+            key = self.key and f"{self.key}/{sent_batches}"
+            # `send` changes the jobs, which must not move the end of a later batch.
+            answer = self.send("POST", "/api/v1/jobs/batch", {**common, "jobs": list(map(dict, jobs))}, envelope, key)
+            return Accepted(answer, encoded.items[sent_jobs : sent_jobs + len(jobs)], encoded.is_chunked)
+
+        while sent_jobs < len(new.jobs):
+            accepted = self._with_replay(send, new.envelope)
+            if earlier.envelope.encoding < Encoding.V0_6 and chunks.size > 1:
+                # Those chunks have other sizes and results, so the rest must be like them.
+                new = earlier
+            sent_batches += 1
+            sent_jobs += len(accepted.items)
+            yield accepted
+
+    def _with_replay(self, send: Callable[[Envelope], Accepted], envelope: Envelope) -> Accepted:
+        """If the key belongs to another request, that may have the same calls in another envelope."""
         try:
-            return submit()
-        except Invalid as refused:
-            if refused.type != "key-reused" or not self.is_live or not self._last_form:
+            return send(envelope)
+        except Invalid as error:
+            if error.type != "key-reused":
                 raise
-            self._program = self._last_form
-        # Its bytes would divide a large batch in other places.
-        self.shared.get("client_env", {}).pop(_packages.VARIABLE, None)
-        return submit()
-
-    def in_either_form(self, submit: Callable[[], T]) -> T:
-        """If the key belongs to another request, that may be the same function from an older client."""
+            refused = error
+        # The refusal of a batch names its first job.
+        earlier = read_envelope(self._nodes, refused._about, self.is_live)
+        if earlier is None or earlier == envelope:
+            raise refused
         try:
-            return self.in_this_or_last_form(submit)
-        except Invalid as refused:
-            if refused.type != "key-reused" or not self.is_live or not self._last_form:
+            return send(earlier)
+        except Invalid as error:
+            if _older_nodes.lacks_file(error):
+                refused.args = (f"{refused}; its files have expired, so it is compared after all nodes are updated",)
+            elif error.type != "key-reused":
                 raise
-            assert isinstance(self._program, Function)
-            self._program.old_runner = self._old_runner_in(refused._about)
-            self.is_live = bool(self._program.old_runner)
-            try:
-                return submit()
-            except (TypeError, AttributeError, pickle.PicklingError):
-                raise refused from None
+        except (TypeError, AttributeError, pickle.PicklingError):
+            # That encoding cannot express these calls.
+            pass
+        if self.packages and self.packages.installed and (gone := self.packages.lacking(earlier.requirements or [])):
+            refused.args = (f"{refused}; that has {gone}, which is no longer installed here",)
+        raise refused
 
-    def _old_runner_in(self, id: str) -> str:
-        """The runner of the client 0.4.0, if this job or batch has it."""
-        payload = self._fields_of(id).get("payload")
-        found = re.search(r"^def _understudy_run\(.*\n(?=\n\n_understudy_run\()", payload or "", re.M | re.S)
-        return found[0] if found and hashlib.sha256(found[0].encode()).hexdigest() == OLD_RUNNER_SUM else ""
-
-    def _fields_of(self, id: str) -> dict[str, Any]:
-        """Those of a job, or of one job of a batch. Empty if it is forgotten."""
-        try:
-            jobs = self._nodes.json("GET", f"/api/v1/jobs?batch={id}&limit=1")["items"]
-        except Refused:
-            jobs = []
-        try:
-            return self._nodes.json("GET", f"/api/v1/jobs/{jobs[0]['id'] if jobs else id}/fields")
-        except Refused:
-            return {}
-
-    def send(self, method: str, path: str, body: dict[str, Any], key: str | None = None) -> dict[str, Any]:
+    def send(
+        self, method: str, path: str, body: dict[str, Any], envelope: Envelope, key: str | None = None
+    ) -> dict[str, Any]:
         """Sends a job, batch or schedule."""
-        if not self.packages:
-            return self._send(method, path, body, key)
-        try:
-            return self._send(method, path, self.packages.added_to(body), key)
-        except Invalid as refused:
-            if _older_nodes.refuses_packages(refused):
-                said = "packages works only after all nodes are updated to version 0.6.0"
-                raise Invalid(said, refused.type, refused.status) from None
-            if refused.type != "key-reused" or not self.packages.installed:
-                raise
-            earlier = (self._fields_of(refused._about).get("packages") or {}).get("requirements", [])
-            if gone := self.packages.lacking(earlier):
-                refused.args = (f"{refused}; that has {gone}, which is no longer installed here",)
-                raise
-        # A restarted script gets its jobs back although further packages have been installed here since.
-        return self._send(method, path, self.packages.without_newer(earlier).added_to(body), key)
-
-    def _send(self, method: str, path: str, body: dict[str, Any], key: str | None) -> dict[str, Any]:
-        """A restarted script gets its jobs back although other parts of the function's module have been edited."""
-        try:
+        packages = self.packages
+        if not packages:
             return self._request(method, path, body, key)
+        if envelope.requirements is not None:
+            packages = packages.without_newer(envelope.requirements)
+        try:
+            return self._request(method, path, packages.added_to(body), key)
         except Invalid as refused:
-            jobs = body.get("jobs") or [body]
-            if refused.type != "key-reused" or not any(map(has_top, jobs)):
+            if not _older_nodes.refuses_packages(refused):
                 raise
-            as_earlier = with_earlier_top(jobs, self._fields_of(refused._about))
-            if as_earlier == jobs:
-                raise
-        return self._request(method, path, {**body, "jobs": as_earlier} if "jobs" in body else as_earlier[0], key)
+            said = "packages works only after all nodes are updated to version 0.6.0"
+            raise Invalid(said, refused.type, refused.status) from None
 
     def _request(self, method: str, path: str, body: dict[str, Any], key: str | None) -> dict[str, Any]:
         """Leaves out the optional fields that an older node refuses by name."""
@@ -219,30 +268,39 @@ class Submission:
         for job in jobs:
             job["exclude"] = self._exclude
 
-    def job(self, calls: Sequence[Sequence[object]], chunks: Chunks) -> dict[str, Any]:
-        """Only a live function takes several calls."""
-        sender = Sender(self._nodes, JOB_INLINE_BYTES)
-        if isinstance(self._program, Script):
-            return {**self.shared, **self._program.job(calls[0])}
+    def _job(
+        self, encoder: Encoder | Script, calls: Sequence[Sequence[object]], chunks: Chunks, envelope: Envelope
+    ) -> dict[str, Any]:
+        if isinstance(encoder, Script):
+            return {**self.shared, **encoder.job(calls[0])}
         if self._capture:
-            calls = originals(calls) if self._program.is_last_form else self._capture.values(calls)
-        if not self.is_live:
-            return {**self.shared, **self._program.source_job(calls[0], sender)}
-        own = self._program.job(calls, chunks, sender)
-        if not self._program.old_runner and not self._program.is_last_form:
-            self._generators.add_job(self._program.generators, self.warner)
-        if variables := self._client_env(self._program):
+            calls = originals(calls) if envelope.encoding < Encoding.V0_6 else self._capture.values(calls)
+        own = encoder.job(calls, chunks, Sender(self._nodes, JOB_INLINE_BYTES))
+        if envelope == Envelope():
+            self._generators.add_job(encoder.generators, self.warner)
+        if variables := self._client_env(encoder, envelope):
             own["client_env"] = variables
-        files = {**self.shared.get("files", {}), **own.pop("files")}
+        files = {**self.shared.get("files", {}), **own.pop("files", {})}
         return {**self.shared, **own, **({"files": files} if files else {})}
 
-    def _client_env(self, function: Function) -> dict[str, str]:
+    def _client_env(self, encoder: Encoder, envelope: Envelope) -> dict[str, str]:
+        """It does not count for a key, but its bytes decide where a large batch is divided."""
         variables: dict[str, str] = dict(self.shared.get("client_env", {}))
-        if self.reuse_id:
-            variables[REUSE_VARIABLE] = f"{self.reuse_id} {function.modules_sum}"
-        if not function.is_last_form and _caller.has_room(variables):
-            variables[CALLER_VARIABLE] = f"{_caller.versions.line(function.named_packages)}\n{self._logging}"
+        if envelope.encoding < Encoding.V0_6:
+            variables.pop(_packages.VARIABLE, None)
+        if self.reuse_id and encoder.encoding != Encoding.V0_3:
+            variables[REUSE_VARIABLE] = f"{self.reuse_id} {encoder.modules_sum}"
+        if encoder.encoding >= Encoding.V0_6 and _caller.has_room(variables):
+            variables[CALLER_VARIABLE] = f"{_caller.versions.line(encoder.named_packages)}\n{self._logging}"
         return variables
+
+
+def in_chunks(calls: Iterable[tuple[Any, ...]], size: int) -> Iterator[tuple[list[tuple[Any, ...]], range]]:
+    """The calls of each job, with their places."""
+    left, first = iter(calls), 0
+    while chunk := list(itertools.islice(left, size)):
+        yield chunk, range(first, first + len(chunk))
+        first += len(chunk)
 
 
 def in_batches(
