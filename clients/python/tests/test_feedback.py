@@ -22,11 +22,12 @@ from test_runner import other_packages  # noqa: F401
 from test_warnings import codes
 
 import understudy.joblib  # noqa: F401
-from understudy import Cluster, ClusterWarning, JobFailed, UnreadableResult, _echo, _feedback
-from understudy._parts import Call
-from understudy._raised import Raised, Reports
-from understudy._results import unpickled
-from understudy._runner import classes_of
+from understudy import Cluster, ClusterWarning, JobFailed, UnreadableResult
+from understudy._receiving import _echo, _feedback
+from understudy._receiving._raised import Raised, Reports
+from understudy._receiving._results import unpickled
+from understudy._sending._parts import Call
+from understudy._worker._runner import classes_of
 
 
 @pytest.fixture(scope="module")

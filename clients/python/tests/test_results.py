@@ -15,8 +15,8 @@ import pandas as pd
 import pytest
 
 from understudy import UnreadableResult
-from understudy._parts import Call
-from understudy._results import unpickled
+from understudy._receiving._results import unpickled
+from understudy._sending._parts import Call
 
 RAN = []
 

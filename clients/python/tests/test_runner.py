@@ -16,9 +16,10 @@ from pathlib import Path
 import pytest
 from conftest import Nodes, eventually
 
-from understudy import Cluster, ClusterWarning, Invalid, _caller, _submission
+from understudy import Cluster, ClusterWarning, Invalid, _submission
 from understudy._job import recorded_output
-from understudy._reports import split_report
+from understudy._receiving._reports import split_report
+from understudy._sending import _caller
 
 #: With `reuse`, and the `chunksize`.
 MODES = [(False, 1), (True, 1), (False, 2), (True, 2)]
@@ -213,7 +214,7 @@ def test_a_call_says_that_setup_was_left_out(url, model):
 def test_a_module_that_submits_at_its_top_does_so_only_here(url, has_client):
     # The folder comes first, also if the node's Python has the client installed.
     write("node/understudy.py", "raise ImportError")
-    path = Path(_caller.__file__).parents[1] if has_client else Path("node").absolute()
+    path = Path(_submission.__file__).parents[1] if has_client else Path("node").absolute()
     text = f"""
         import os
         from understudy import Cluster

@@ -16,9 +16,9 @@ from typing import Any, TypeVar, cast, overload
 from . import _chunk_files, _saving
 from ._chunks import with_own_files
 from ._errors import Refused
-from ._feedback import Feedback, telling_of_open_jobs
 from ._http import Nodes
 from ._job import Job
+from ._receiving._feedback import Feedback, telling_of_open_jobs
 from ._warnings import Warner
 
 T = TypeVar("T")

@@ -1,4 +1,4 @@
-"""The result files of single calls of chunks. `_chunk_runner` says where they lie among those of the job."""
+"""The result files of single calls of chunks. `_worker._chunk` says where they lie among those of the job."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from . import _saving
 from ._errors import NotFound, UnreadableResult
 from ._files import sum_of
 from ._job import Job
-from ._reports import recorded_output, split_report
+from ._receiving._reports import recorded_output, split_report
 
 #: Up to so many files are fetched one by one, and not with all files of their chunk.
 SINGLE_FILES = 20

@@ -17,21 +17,21 @@ from urllib.parse import quote
 
 from . import _dask
 from ._batch import Batch
-from ._capture import is_stable
 from ._chunks import Hint, auto_size, items_of, results
-from ._echo import Show
-from ._encoder import Chunks
 from ._errors import NotFound, UnderstudyError
-from ._feedback import Caller, Feedback, Group, chosen_group, telling_of_open_jobs
 from ._fields import JobFields, StrPath, converted, split_keywords, take_size
-from ._generators import Generators
 from ._http import Nodes, read_token
 from ._job import Job
 from ._logins import find_login
-from ._preload import Preload
-from ._replay import Envelope
+from ._receiving._echo import Show
+from ._receiving._feedback import Caller, Feedback, Group, chosen_group, telling_of_open_jobs
 from ._requirements import BUILT_IN_CLASSES, GivenPackages, read_packages
 from ._schedule import Schedule, local_zone
+from ._sending._capture import is_stable
+from ._sending._encoder import Chunks
+from ._sending._generators import Generators
+from ._sending._preload import Preload
+from ._sending._replay import Envelope
 from ._submission import BATCH_INLINE_BYTES, JOB_INLINE_BYTES, Submission, in_chunks
 from ._waiter import Waiter
 from ._warnings import ClusterWarning, Warner, silenced_codes

@@ -6,7 +6,7 @@ import sys
 import threading
 from typing import TYPE_CHECKING, Any
 
-from ._feedback import Caller, Group
+from ._receiving._feedback import Caller, Group
 
 if TYPE_CHECKING:
     from ._job import Job

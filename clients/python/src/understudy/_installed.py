@@ -12,7 +12,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
-from ._modules import is_local_path
+from ._sending._modules import is_local_path
 
 TOOLS = ("pip", "setuptools", "wheel", "uv", "understudy-client")
 #: An error names so many packages.

@@ -17,12 +17,12 @@ from typing import Any, TypeVar, cast
 
 from . import _files, _saving
 from ._errors import JobFailed, Refused, UnderstudyError, UnreadableResult, job_failure
-from ._feedback import Feedback, Finding
 from ._http import Nodes
-from ._pickles import RESULT_FILE
-from ._raised import Raised, Reports
-from ._reports import recorded_output, split_report, text_of_report
-from ._results import unpickled
+from ._receiving._feedback import Feedback, Finding
+from ._receiving._raised import Raised, Reports
+from ._receiving._reports import recorded_output, split_report, text_of_report
+from ._receiving._results import unpickled
+from ._sending._pickles import RESULT_FILE
 from ._warnings import Warner
 
 T = TypeVar("T")

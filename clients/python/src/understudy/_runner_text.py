@@ -6,25 +6,16 @@ import functools
 import inspect
 import re
 
-from . import (
-    _chunk_runner,
-    _runner,
-    _runner_call,
-    _runner_caller,
-    _runner_guard,
-    _runner_imports,
-    _runner_loader,
-    _runner_top,
-)
+from ._worker import _call, _caller, _chunk, _guard, _imports, _loader, _runner, _top
 
 
 @functools.cache
 def runner(is_chunk: bool) -> bytes:
     """The released text, followed by the parts that extend it."""
-    parts = [_runner_imports, _runner_caller, _runner_guard, _runner_loader, _runner_top, _runner_call]
-    parts += [_chunk_runner] if is_chunk else []
+    parts = [_imports, _caller, _guard, _loader, _top, _call]
+    parts += [_chunk] if is_chunk else []
     text = "".join(map(inspect.getsource, parts))
-    text = re.sub(r"^from (__future__|\._runner\w*) import .*", "", text, flags=re.M)
+    text = re.sub(r"^from (__future__|\._\w+) import .*", "", text, flags=re.M)
     text += "\nLiveUnpickler = TopUnpickler"
     return (
         inspect.getsource(_runner).encode()

@@ -16,7 +16,7 @@ from pathlib import Path, PurePosixPath
 from ._errors import UnreadableResult
 from ._files import EXCLUDED, Sent, content_id, leaves, sum_of
 from ._http import CHUNK_BYTES, Nodes
-from ._pickles import RESULT_FILE
+from ._sending._pickles import RESULT_FILE
 from ._warnings import Warner
 
 

@@ -8,21 +8,22 @@ import pickle
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from . import _caller, _older_nodes, _packages
-from ._capture import Capture, is_stable, originals
-from ._encoder import Chunks, Encoder
+from . import _older_nodes, _packages
 from ._errors import Invalid
 from ._exclude import Exclusions
-from ._feedback import Feedback, Group
 from ._files import Sender
-from ._function import Function
 from ._http import encode
-from ._modules import OwnModules
 from ._programs import Script
-from ._replay import Encoding, Envelope, read_envelope
+from ._receiving._feedback import Feedback, Group
 from ._requirements import REQUIREMENTS_BYTES, Packages
-from ._runner_call import REUSE_VARIABLE
-from ._runner_caller import CALLER_VARIABLE
+from ._sending import _caller
+from ._sending._capture import Capture, is_stable, originals
+from ._sending._encoder import Chunks, Encoder
+from ._sending._function import Function
+from ._sending._modules import OwnModules
+from ._sending._replay import Encoding, Envelope, read_envelope
+from ._worker._call import REUSE_VARIABLE
+from ._worker._caller import CALLER_VARIABLE
 
 if TYPE_CHECKING:
     from ._cluster import Cluster

@@ -13,8 +13,8 @@ from joblib._parallel_backends import AutoBatchingMixin
 
 from ._cluster import Cluster
 from ._errors import UnderstudyError
-from ._feedback import Group, chosen_group
 from ._job import Job
+from ._receiving._feedback import Group, chosen_group
 
 
 class Backend(AutoBatchingMixin, joblib.ParallelBackendBase):  # type: ignore[misc]

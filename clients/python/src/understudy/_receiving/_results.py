@@ -14,8 +14,8 @@ import zoneinfo
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, NoReturn
 
-from ._errors import UnreadableResult
-from ._modules import is_local
+from .._errors import UnreadableResult
+from .._sending._modules import is_local
 
 #: Types that are written in C, so that a pickle cannot change them. The fast unpickler may read these.
 _BASIC = {

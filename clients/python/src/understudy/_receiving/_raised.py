@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterable, Iterator
 from types import GetSetDescriptorType, MemberDescriptorType
 from typing import Any, NamedTuple
 
-from ._errors import JobFailed, safe_getattr, without_own_code
+from .._errors import JobFailed, safe_getattr, without_own_code
+from .._worker._call import ARGUMENTS
 from ._reports import known_class
-from ._runner_call import ARGUMENTS
 
 
 class Reports(NamedTuple):

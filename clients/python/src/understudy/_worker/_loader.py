@@ -9,7 +9,7 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
-from ._runner_guard import LeftOut
+from ._guard import LeftOut
 
 #: Functions that seed a generator, and those that make one.
 SEEDING_CALLS = (

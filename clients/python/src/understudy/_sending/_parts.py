@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from types import BuiltinFunctionType, MethodType
 from typing import Any, TypeAlias
 
-from ._files import Sender
+from .._files import Sender
 from ._maps import map_arguments, writable_map_of
 
 #: Values above this size are stored as files of their own.

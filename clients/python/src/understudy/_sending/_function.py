@@ -11,9 +11,9 @@ import sys
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from .._errors import UnderstudyError
+from .._files import Sender
 from ._capture import Capture
-from ._errors import UnderstudyError
-from ._files import Sender
 from ._module_top import top_to_run
 from ._modules import is_used_by_others
 from ._parts import Parts

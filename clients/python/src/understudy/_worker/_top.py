@@ -16,10 +16,10 @@ import traceback
 from collections.abc import Iterator
 from typing import Any
 
+from ._guard import LeftOut, file_guard
+from ._imports import SEARCHED_NAMES, import_effects
+from ._loader import TopLoader
 from ._runner import MAKERS, LiveUnpickler
-from ._runner_guard import LeftOut, file_guard
-from ._runner_imports import SEARCHED_NAMES, import_effects
-from ._runner_loader import TopLoader
 
 #: The methods of `Cluster` that ask a node.
 REQUESTS = ("submit", "map", "batch", "schedule", "job", "status")

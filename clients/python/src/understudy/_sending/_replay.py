@@ -16,10 +16,10 @@ import pickle
 import re
 from typing import Any
 
-from ._errors import Refused, UnreadableResult
-from ._http import Nodes
+from .._errors import Refused, UnreadableResult
+from .._http import Nodes
+from .._receiving._results import unpickled
 from ._parts import Part
-from ._results import unpickled
 
 #: The second half of the SHA-256 of the runner of 0.5.0. Nothing else tells its jobs from those of 0.6.0.
 _RUNNER_OF_0_5 = "15b8d7730169c1f8d50ce1cc79fcc2e8"

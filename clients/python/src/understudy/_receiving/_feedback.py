@@ -13,12 +13,12 @@ import threading
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from .._warnings import Warner
 from ._echo import Echo, Show, check_show
 from ._reports import recorded_output, text_of_report
-from ._warnings import Warner
 
 if TYPE_CHECKING:
-    from ._job import Job
+    from .._job import Job
 
 #: Calls that are submitted one by one never end as a group, so the limits of their output hold for this time.
 SINGLE_CALLS_PERIOD_S = 60.0

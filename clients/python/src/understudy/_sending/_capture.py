@@ -14,9 +14,9 @@ import weakref
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from typing import Any
 
+from .._warnings import level_of_user
 from ._parts import PART_BYTES
 from ._snapshots import IMMUTABLE, Snapshot, take
-from ._warnings import level_of_user
 
 #: What a larger item has in common with the next one gets a snapshot of its own, which later items share.
 COMMON_BYTES = 16 << 10

@@ -11,8 +11,8 @@ import threading
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from .._worker._caller import installed_in, metadata_text, with_requirements
 from ._modules import is_local
-from ._runner_caller import installed_in, metadata_text, with_requirements
 
 #: Each job of a batch repeats both. What does not fit is left out.
 VERSIONS_BYTES = 1_280

@@ -26,9 +26,9 @@ import time
 import zlib
 from typing import Any
 
+from ._call import FullCall
+from ._imports import import_effects
 from ._runner import report
-from ._runner_call import FullCall
-from ._runner_imports import import_effects
 
 #: Has the result files that cannot have their own name in the job's folder.
 ASIDE = ".understudy-results"

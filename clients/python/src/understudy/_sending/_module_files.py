@@ -10,8 +10,8 @@ from importlib.machinery import SourceFileLoader
 from pathlib import Path
 from types import FunctionType, ModuleType
 
+from .._warnings import Warner
 from ._same import codes_in, instructions_of
-from ._warnings import Warner
 
 #: Of a larger file that is not Python, only the size is compared.
 SUMMED_BYTES = 4 << 20

@@ -11,10 +11,10 @@ import threading
 import time
 from typing import IO, TYPE_CHECKING, Any, Literal, TypeAlias, get_args
 
-from ._errors import Refused, UnderstudyError
+from .._errors import Refused, UnderstudyError
 
 if TYPE_CHECKING:
-    from ._job import Job
+    from .._job import Job
 
 Show: TypeAlias = Literal["stderr", "all", "nothing"]
 

@@ -7,7 +7,7 @@ import random
 import sys
 from collections.abc import Iterable
 
-from ._warnings import Warner
+from .._warnings import Warner
 
 #: So many generators are remembered.
 RECENT = 64

@@ -20,9 +20,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from types import FunctionType
 
+from .._warnings import Warner, level_of_user
 from ._module_files import description_of, source_of
 from ._pickles import is_plain
-from ._warnings import Warner, level_of_user
 
 #: The most Python text of one package.
 PACKAGE_BYTES = 64 << 20

@@ -19,10 +19,10 @@ from pathlib import Path
 from types import GetSetDescriptorType, MemberDescriptorType
 from typing import Any, ClassVar
 
+from ._caller import caller
+from ._imports import count_open_files, flush_open_files, import_effects
 from ._runner import PRINTED_BYTES, Call, classes_of, report
-from ._runner_caller import caller
-from ._runner_imports import count_open_files, flush_open_files, import_effects
-from ._runner_top import ModuleTop, TopUnpickler, files_below, visible_names
+from ._top import ModuleTop, TopUnpickler, files_below, visible_names
 
 #: Calls with the same value may share a process. In `client_env` it counts for neither `key` nor `cache`.
 REUSE_VARIABLE = "_UNDERSTUDY_REUSE"

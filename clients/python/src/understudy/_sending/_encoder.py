@@ -14,11 +14,12 @@ from collections.abc import Sequence
 from types import CodeType, FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from . import _runner_text, _source_runner, _stub
+from .. import _runner_text
+from .._errors import UnderstudyError
+from .._exclude import output_patterns
+from .._files import Sender
+from . import _source_runner, _stub
 from ._caller import is_package_name
-from ._errors import UnderstudyError
-from ._exclude import output_patterns
-from ._files import Sender
 from ._function import Function
 from ._generators import is_generator
 from ._maps import writable_map_of
