@@ -12,7 +12,7 @@ RAN = []
 
 
 def report_version():
-    sys.modules["_understudy"].report("package-version", json.dumps([["lab", "2.0", "1.0"]]).encode())
+    sys.modules["_understudy._messages"].report("package-version", json.dumps([["lab", "2.0", "1.0"]]).encode())
 
 
 def careless(number):

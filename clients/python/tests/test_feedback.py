@@ -27,7 +27,7 @@ from understudy._receiving import _echo, _feedback
 from understudy._receiving._raised import Raised, Reports
 from understudy._receiving._results import unpickled
 from understudy._sending._parts import Call
-from understudy._worker._runner import classes_of
+from understudy._worker._exceptions import classes_of
 
 
 @pytest.fixture(scope="module")

@@ -22,8 +22,8 @@ from ._sending._encoder import Chunks, Encoder
 from ._sending._function import Function
 from ._sending._modules import OwnModules
 from ._sending._replay import Encoding, Envelope, read_envelope
-from ._worker._call import REUSE_VARIABLE
 from ._worker._caller import CALLER_VARIABLE
+from ._worker._messages import REUSE_VARIABLE
 
 if TYPE_CHECKING:
     from ._cluster import Cluster

@@ -11,7 +11,7 @@ from types import GetSetDescriptorType, MemberDescriptorType
 from typing import Any, NamedTuple
 
 from .._errors import JobFailed, safe_getattr, without_own_code
-from .._worker._call import ARGUMENTS
+from .._worker._messages import ARGUMENTS
 from ._reports import known_class
 
 

@@ -6,15 +6,18 @@ import base64
 import dataclasses
 import functools
 import hashlib
+import importlib.resources
 import inspect
+import json
 import pickle
 import sys
 import warnings
+import zlib
 from collections.abc import Sequence
 from types import CodeType, FunctionType, ModuleType
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from .. import _runner_text
+from .. import _worker
 from .._errors import UnderstudyError
 from .._exclude import output_patterns
 from .._files import Sender
@@ -24,16 +27,17 @@ from ._function import Function
 from ._generators import is_generator
 from ._maps import writable_map_of
 from ._modules import OwnCode, OwnModules
-from ._parts import NamingPickler, Part, Parts, Pickled, separated
+from ._parts import NamingPickler, Parts, separated
 from ._pickles import PROTOCOL, RESULT_FILE, pickled
 from ._preload import FIRST_LINE, Preload
 from ._replay import Encoding, Envelope
 from ._source import HEAD, is_installed
 
 if TYPE_CHECKING:
+    from .._worker._messages import CallFields, Part, Pickled, TopFields
     from ._live import LivePickler
 
-P = TypeVar("P", bound=Part)
+P = TypeVar("P", bound="Part")
 
 #: Tells a node that the script only reads its inputs named `.understudy-…`, and finds them without copies.
 SECOND_LINE = "# understudy: shared inputs"
@@ -119,7 +123,7 @@ class Encoder:
             top_line = self._take(self._envelope.top, parts) or self._top_line(parts)
         listed = needed if top_line else own
         modules = [(parts.add(data, self._archive_bytes), is_complete) for data, is_complete in listed.archives]
-        call: dict[str, Any] = {
+        call: CallFields = {
             "shared": function.shared,
             "cloudpickle": self._cloudpickle,
             "live": live,
@@ -169,7 +173,7 @@ class Encoder:
             return ""
         if not self.function.sender and sum(len(data) for data, _ in code.archives) > TOP_LINE_BYTES:
             return ""
-        top = {
+        top: TopFields = {
             "modules": [(parts.add(data, 0), is_complete) for data, is_complete in code.archives],
             "top": (self.function.top.last_setup_line, _uses_client(code)),
             "packages": self._packages_among(frozenset(), code),
@@ -190,8 +194,7 @@ class Encoder:
         stub = envelope.stub or _text_of(_stub)
         if self.encoding == Encoding.V0_4:
             return f"{first_line}\n{HEAD}\n{stub}\n_understudy_run({arguments})\n"
-        runner = self._take(envelope.runner, parts) or parts.add(_runner_text.runner(is_chunk), 0)
-        runner = runner if isinstance(runner, str) else runner.decode()
+        runner = self._take(envelope.runner, parts) or _as_text(parts.add(_runner_archive(), 0))
         head = HEAD
         if is_chunk:
             outputs = [(name, output_patterns(name)) for name in sorted(function.outputs)]
@@ -222,7 +225,7 @@ class Encoder:
         call = f"_understudy_run({function.name or CALL_FIRST}, {function.module!r}, {function.result_file!r})\n"
         return {"payload": f"{self._source.text()}\n\n{_text_of(_source_runner)}\n\n{call}", **stdin}
 
-    def _source_form(self, calls: Sequence[Sequence[object]], parts: Parts) -> str | tuple[object, str, Pickled]:
+    def _source_form(self, calls: Sequence[Sequence[object]], parts: Parts) -> str | tuple[Part, str, Pickled]:
         """The text, the name of the function, and the arguments; or why they would not mean the same."""
         if why := self.function.no_source or self._source.difference:
             return why
@@ -269,3 +272,13 @@ def _as_text(part: Part) -> str:
 @functools.cache
 def _text_of(runner: ModuleType) -> str:
     return inspect.getsource(runner._understudy_run)
+
+
+@functools.cache
+def _runner_archive() -> bytes:
+    """The sources of `_worker`, as `_stub` reads them."""
+    sources = {}
+    for file in importlib.resources.files(_worker).iterdir():
+        if file.name.endswith(".py"):
+            sources[file.name.removesuffix(".py")] = file.read_text("utf-8")
+    return zlib.compress(json.dumps(sources, sort_keys=True).encode())

@@ -21,6 +21,7 @@ from ._pickles import PROTOCOL, RESULT_FILE
 from ._source import Source, is_installed
 
 if TYPE_CHECKING:
+    from .._worker._messages import SharedFields
     from ._live import LivePickler
 
 
@@ -86,8 +87,13 @@ class Function:
         except Exception as error:
             self._check_source(str(error))
             return
-        about = {"magic": importlib.util.MAGIC_NUMBER, "version": "{}.{}".format(*sys.version_info)}
-        shared = {**about, "module": self.module, "live": function, "lines": self.pickler.lines}
+        shared: SharedFields = {
+            "magic": importlib.util.MAGIC_NUMBER,
+            "version": "{}.{}".format(*sys.version_info),
+            "module": self.module,
+            "live": function,
+            "lines": self.pickler.lines,
+        }
         self.shared = self.parts.add(pickle.dumps(shared, PROTOCOL), inline_bytes)
         self.is_live = True
 

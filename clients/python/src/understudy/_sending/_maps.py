@@ -6,7 +6,7 @@ import os
 import sys
 from typing import Any
 
-from .._worker._runner import file_id
+from .._worker._maps import file_id
 
 
 def writable_map_of(item: Any) -> Any:

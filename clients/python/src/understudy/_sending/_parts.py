@@ -7,10 +7,13 @@ import pickle
 import sys
 from collections.abc import Callable, Sequence
 from types import BuiltinFunctionType, MethodType
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from .._files import Sender
 from ._maps import map_arguments, writable_map_of
+
+if TYPE_CHECKING:
+    from .._worker._messages import Part, Pickled
 
 #: Values above this size are stored as files of their own.
 PART_BYTES = 256 << 10
@@ -21,11 +24,6 @@ RECENT_BYTES = 512 << 20
 RECENT_PARTS = 16
 #: Has buffers outside the stream. Every Python since 3.8 reads it.
 PROTOCOL = 5
-
-#: The content, or the name of the input that has it.
-Part: TypeAlias = "bytes | str"
-#: A pickle with its buffers.
-Pickled: TypeAlias = "tuple[Part, list[Part]]"
 
 
 class Parts:

@@ -14,12 +14,14 @@ import hashlib
 import io
 import pickle
 import re
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .._errors import Refused, UnreadableResult
 from .._http import Nodes
 from .._receiving._results import unpickled
-from ._parts import Part
+
+if TYPE_CHECKING:
+    from .._worker._messages import Part
 
 #: The second half of the SHA-256 of the runner of 0.5.0. Nothing else tells its jobs from those of 0.6.0.
 _RUNNER_OF_0_5 = "15b8d7730169c1f8d50ce1cc79fcc2e8"

@@ -6,14 +6,19 @@ from typing import Any
 
 
 def _understudy_run(runner: str, *arguments: Any) -> None:
-    import os
     import sys
 
     if "_understudy" not in sys.modules:
+        import base64, json, os, zlib  # noqa: E401, I001
+
         if runner.startswith(".understudy-"):
             shared = dict(line.split("=", 1) for line in os.environ.get("_UNDERSTUDY_SHARED", "").splitlines())
             with open(shared.get(runner, f"{os.environ.get('UNDERSTUDY_DIR', '.')}/{runner}"), "rb") as file:  # noqa: PTH123
-                runner = file.read().decode()
-        sys.modules["_understudy"] = type(sys)("_understudy")
-        exec(compile(runner, "<understudy>", "exec"), vars(sys.modules["_understudy"]))
-    sys.modules["_understudy"].run(globals(), *arguments)
+                archive = file.read()
+        else:
+            archive = base64.b64decode(runner)
+        sources = json.loads(zlib.decompress(archive))
+        names: dict[str, Any] = {}
+        exec(sources["_importer"], names)
+        sys.meta_path.append(names["Importer"](sources))
+    __import__("_understudy").run(globals(), *arguments)

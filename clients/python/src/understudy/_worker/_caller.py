@@ -1,4 +1,4 @@
-"""Part of the runner: follows the caller's log levels, and compares the caller's packages with those of the node.
+"""Follows the caller's log levels, and compares the caller's packages with those of the node.
 
 A fork server does both for its first job. Later calls pay for it only if their caller says something else.
 """

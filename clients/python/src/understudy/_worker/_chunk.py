@@ -1,6 +1,6 @@
 """Gives each call of a chunk what a job has: a new folder with the inputs, its own result files, and an empty `/tmp`.
 
-It is the last part of the runner, and only chunks have it.
+The folders are:
 
     the job's folder          the result files of all calls, each under its own name
       .understudy-results/N   those of call N whose name is taken by other content, and those of a failed call
@@ -26,9 +26,9 @@ import time
 import zlib
 from typing import Any
 
-from ._call import FullCall
+from ._call import Call
 from ._imports import import_effects
-from ._runner import report
+from ._messages import report
 
 #: Has the result files that cannot have their own name in the job's folder.
 ASIDE = ".understudy-results"
@@ -50,7 +50,7 @@ class OutputError(Exception):
     """Fails a call whose function has returned."""
 
 
-class Chunk(FullCall):
+class Chunk(Call):
     def run(self) -> None:
         #: For each of the `outputs`: its name, and the patterns that are tried one after the other.
         self.outputs = self.main["_understudy_outputs"]
@@ -73,9 +73,6 @@ class Chunk(FullCall):
                 self.folder.close()
 
     def load(self) -> Any:
-        # A process that `multiprocessing` has started belongs to the call that runs.
-        if self.main["__name__"] != "__main__":
-            return super().load()
         if self.folder:
             self.folder.enter()
         (self.function, *arguments), calls = super().load()

@@ -1,4 +1,4 @@
-"""Part of the runner: keeps the top of a module from destroying files. The caller's import has done that already.
+"""Keeps the top of a module from destroying files. The caller's import has done that already.
 
 Each job would otherwise empty the folder or the log that the earlier ones have written to.
 """

@@ -1,4 +1,4 @@
-"""Part of the runner: makes what an import has done last as long as its module.
+"""Makes what an import has done last as long as its module.
 
 Between two calls in one process, a node or a chunk takes back the environment, `sys.path`, the umask, the current
 folder and the files. A module stays, so what its import has changed of these is noted here, and done again.
@@ -16,6 +16,7 @@ import io
 import os
 import stat
 import sys
+from collections.abc import Iterator
 from typing import Any
 
 #: After so many names, no further folders are searched for the files that an import makes.
@@ -177,6 +178,28 @@ class ImportEffects:
                 os.chmod(path, stat.S_IMODE(mode))
         if self.folder:
             os.chdir(self.folder)
+
+
+def visible_names(folder: str) -> list[str]:
+    try:
+        return [name for name in os.listdir(folder) if not name.startswith(".")]
+    except OSError:
+        return []
+
+
+def files_below(path: str) -> Iterator[tuple[str, int]]:
+    """Path and size of all that is no folder. What is not searched counts as a file."""
+    waiting, left = [path], SEARCHED_NAMES
+    while waiting:
+        path, left = waiting.pop(), left - 1
+        try:
+            found = os.lstat(path)
+            if stat.S_ISDIR(found.st_mode) and left > 0:
+                waiting += [f"{path}/{name}" for name in os.listdir(path)]
+            else:
+                yield path, found.st_size
+        except OSError:
+            yield path, 0
 
 
 def count_open_files() -> int:

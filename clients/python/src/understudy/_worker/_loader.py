@@ -1,4 +1,4 @@
-"""Part of the runner: imports the function's module so that single statements can be left out, and renews its seeds."""
+"""Imports the function's module so that single statements can be left out, and renews its seeds."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Part of the runner: runs the top of the function's module, which the function itself travels without."""
+"""Runs the top of the function's module, which the function itself travels without."""
 
 # Each call would pay for the objects of pathlib.
-# ruff: noqa: PTH109, PTH208
+# ruff: noqa: PTH109
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ import contextlib
 import importlib
 import io
 import os
-import stat
 import sys
 import threading
 import traceback
@@ -17,9 +16,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from ._guard import LeftOut, file_guard
-from ._imports import SEARCHED_NAMES, import_effects
+from ._imports import files_below, import_effects, visible_names
 from ._loader import TopLoader
-from ._runner import MAKERS, LiveUnpickler
 
 #: The methods of `Cluster` that ask a node.
 REQUESTS = ("submit", "map", "batch", "schedule", "job", "status")
@@ -111,62 +109,6 @@ class ModuleTop:
             members = {one.name: one.value for one in found}
             return found if found.__bases__ == tuple(args[0]) and members == args[3] else None
         return None
-
-
-class TopUnpickler(LiveUnpickler):
-    """Gives the sent state to the classes that the top has made. A second class would register itself again."""
-
-    #: That of the current call.
-    top: ModuleTop | None = None
-    #: Those classes, with the members that they had.
-    taken: list[tuple[Any, dict[str, Any]]]
-
-    def find_class(self, module: str, name: str) -> Any:
-        make, top, made = super().find_class(module, name), self.top, self.made
-        if not top or name not in MAKERS[1:] or not module.startswith("cloudpickle"):
-            return make
-
-        def take(*args: Any) -> Any:
-            found = top.class_like(name, args)
-            if found is None:
-                return make(*args)
-            TopUnpickler.taken.append((found, dict(vars(found))))
-            made.append(sys.modules["cloudpickle.cloudpickle"]._lookup_class_or_track(args[-2], found))
-            return made[-1]
-
-        return take
-
-    @staticmethod
-    def restore_classes() -> None:
-        for kind, members in TopUnpickler.taken:
-            for name in {*vars(kind), *members}:
-                with contextlib.suppress(Exception):
-                    if name not in members:
-                        delattr(kind, name)
-                    elif vars(kind).get(name, kind) is not members[name]:
-                        setattr(kind, name, members[name])
-
-
-def visible_names(folder: str) -> list[str]:
-    try:
-        return [name for name in os.listdir(folder) if not name.startswith(".")]
-    except OSError:
-        return []
-
-
-def files_below(path: str) -> Iterator[tuple[str, int]]:
-    """Path and size of all that is no folder. What is not searched counts as a file."""
-    waiting, left = [path], SEARCHED_NAMES
-    while waiting:
-        path, left = waiting.pop(), left - 1
-        try:
-            found = os.lstat(path)
-            if stat.S_ISDIR(found.st_mode) and left > 0:
-                waiting += [f"{path}/{name}" for name in os.listdir(path)]
-            else:
-                yield path, found.st_size
-        except OSError:
-            yield path, 0
 
 
 @contextlib.contextmanager
