@@ -24,7 +24,7 @@ from test_warnings import codes
 import understudy.joblib  # noqa: F401
 from understudy import Cluster, ClusterWarning, JobFailed, UnreadableResult
 from understudy._receiving import _echo, _feedback
-from understudy._receiving._raised import Raised, Reports
+from understudy._receiving._raised import ExceptionParts, Raised
 from understudy._receiving._results import unpickled
 from understudy._sending._parts import Call
 from understudy._worker._exceptions import classes_of
@@ -274,8 +274,8 @@ def test_every_built_in_exception_is_made_anew():
             right = kind("a", 2)
         except TypeError:
             continue
-        reports = Reports(classes_of(right), None, pickle.dumps(right.args))
-        raised = Raised(reports, "".join(traceback.format_exception(right)), "", [], pickle.loads)
+        parts = ExceptionParts(classes_of(right), None, pickle.dumps(right.args))
+        raised = Raised(parts, "".join(traceback.format_exception(right)), "", [], pickle.loads)
         failure = JobFailed()
         vars(failure).update(dict.fromkeys(JobFailed.__annotations__))
         assert repr(raised.original()) == repr(right)

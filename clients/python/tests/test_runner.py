@@ -18,7 +18,7 @@ from conftest import Nodes, eventually
 
 from understudy import Cluster, ClusterWarning, Invalid, _submission
 from understudy._job import recorded_output
-from understudy._receiving._reports import split_report
+from understudy._receiving._reports import Report
 from understudy._sending import _caller
 
 #: With `reuse`, and the `chunksize`.
@@ -62,7 +62,7 @@ def imported(name, text):
 
 def reported(job, word):
     job.exception()
-    return split_report(recorded_output(job.info()), word)[1]
+    return Report(recorded_output(job.info())).data(word)
 
 
 @pytest.mark.parametrize(("reuse", "chunksize"), MODES[1:])

@@ -20,7 +20,7 @@ from . import _saving
 from ._errors import NotFound, UnreadableResult
 from ._files import sum_of
 from ._job import Job
-from ._receiving._reports import recorded_output, split_report
+from ._receiving._reports import Report, recorded_output
 
 #: Up to so many files are fetched one by one, and not with all files of their chunk.
 SINGLE_FILES = 20
@@ -46,7 +46,7 @@ class ChunkFiles:
     @functools.cached_property
     def calls(self) -> list[list[list[Entry]]]:
         """For each call, the entries of each result. Empty without `outputs`, and for a chunk of the client 0.5.0."""
-        report = split_report(recorded_output(self.chunk.info()), "files")[1]
+        report = Report(recorded_output(self.chunk.info())).data("files")
         listed = json.loads(zlib.decompress(report)) if report else []
         if isinstance(listed, str):
             listed = json.loads(zlib.decompress(self.chunk._read(f"/files/{quote(listed)}")))

@@ -19,19 +19,17 @@ from . import _files, _saving
 from ._errors import JobFailed, Refused, UnderstudyError, UnreadableResult, job_failure
 from ._http import Nodes
 from ._receiving._feedback import Feedback, Finding
-from ._receiving._raised import Raised, Reports
-from ._receiving._reports import recorded_output, split_report, text_of_report
+from ._receiving._raised import ExceptionParts, Raised
+from ._receiving._reports import Report, recorded_output
 from ._receiving._results import unpickled
 from ._sending._pickles import RESULT_FILE
 from ._warnings import Warner
+from ._worker._messages import Word
 
 T = TypeVar("T")
 SHOWN_OUTPUT_BYTES = 2_000
 #: So much of the end of a long output is recorded.
 RECORDED_END_BYTES = 256 << 10
-#: The words under which the runner reports, in the output of a function.
-REPORTS: tuple[str, ...] = ("result", "partial", "raised", "attributes", "package-data", "from-source", "files")
-REPORTS += ("arguments", "package-version", "missing-module", "files-discarded", "files-unused")
 END_STATES = ("succeeded", "failed", "cancelled")
 
 
@@ -178,9 +176,7 @@ class Job(Future[T]):
         return content.getvalue()
 
     def _without_reports(self, printed: bytes) -> bytes:
-        for word in REPORTS if self._module else ():
-            printed = split_report(printed, word)[0]
-        return printed
+        return Report(printed).printed() if self._module else printed
 
     def _whole_output(self, info: dict[str, Any]) -> bytes:
         if not (info["result"] or {}).get("truncated"):
@@ -201,7 +197,8 @@ class Job(Future[T]):
             wait([self])
             return
         warnings = list(info.get("warnings") or ())
-        if note := self._note(info, "package-data"):
+        report = Report(recorded_output(info) if self._module else b"")
+        if note := report.text("package-data"):
             warnings.append({"code": "package-data", "text": note})
         self._warning_codes = self._warner.record_end({**info, "warnings": warnings})
         if info["state"] == "cancelled":
@@ -210,8 +207,8 @@ class Job(Future[T]):
         else:
             try:
                 if self._module:
-                    self._findings = self._feedback.on_end(self, info)
-                value = self._value(info)
+                    self._findings = self._feedback.on_end(self, info, report)
+                value = self._value(info, report)
             except Exception as error:
                 # The lines of this thread say nothing about a failed job.
                 self.set_exception(error.with_traceback(None) if isinstance(error, UnderstudyError) else error)
@@ -225,63 +222,60 @@ class Job(Future[T]):
         if is_first:
             self.set_exception(error)
 
-    def _value(self, info: dict[str, Any]) -> T:
+    def _value(self, info: dict[str, Any], report: Report) -> T:
         if info["state"] == "failed":
-            raise self._failure(info)
+            raise self._failure(info, report)
         if self._module is None:
             return cast(T, self._whole_output(info).decode(errors="replace").rstrip("\n"))
-        report = self._report(info, "result")
-        if report is None:
+        data = self._large(info, report, "result")
+        if data is None:
             raise UnreadableResult(f"job {self.id} has exited before its function returned")
-        if note := self._note(info, "from-source"):
+        if note := report.text("from-source"):
             _log_once(note)
-        return cast(T, self._unpickled(report))
+        return cast(T, self._unpickled(data))
 
-    def _note(self, info: dict[str, Any], word: str) -> str:
-        """A text of the runner. Standard error would not do, because only a failed job's is in its record."""
-        return text_of_report(recorded_output(info), word) if self._module else ""
-
-    def _report(self, info: dict[str, Any], word: str) -> bytes | None:
+    def _large(self, info: dict[str, Any], report: Report, word: Word) -> bytes | None:
         """What the runner has printed under this word, or has left in the result file."""
-        output = recorded_output(info)
-        if info["result"].get("truncated") and f"\n::{word} ".encode() not in output[-RECORDED_END_BYTES:]:
-            output = self._whole_output(info)
-        report = split_report(output, word)[1]
-        return self._read(f"/files/{RESULT_FILE}") if report == b"" else report
+        if info["result"].get("truncated") and not report.is_in_last(word, RECORDED_END_BYTES):
+            report = Report(self._whole_output(info))
+        data = report.data(word)
+        return self._read(f"/files/{RESULT_FILE}") if data == b"" else data
 
     def _partial(self) -> list[tuple[Any, BaseException | None]]:
         """The result or exception of each call that a failed chunk has made. Empty if they are not known."""
         info = self.info()
+        report = Report(recorded_output(info))
         try:
-            report = self._report(info, "partial") if info["result"] else None
-            data, failures = unpickled(report, "", False, {}) if report else (b"", {})
+            partial = self._large(info, report, "partial") if info["result"] else None
+            data, failures = unpickled(partial, "", False, {}) if partial else (b"", {})
             found: list[tuple[Any, BaseException | None]] = [(value, None) for value in self._unpickled(data)]
         except (UnderstudyError, EOFError, pickle.UnpicklingError, ImportError, AttributeError):
             return []
         tracebacks = []
-        for index, (arguments, traceback, *reports) in failures.items():
+        for index, (arguments, traceback, *parts) in failures.items():
             own = {**info, "result": {**info["result"], "stderr_tail": traceback}}
-            found[index] = (None, self._exception_of(own, Reports(*reports), f"item {self._items[index]}: {arguments}"))
+            item = f"item {self._items[index]}: {arguments}"
+            found[index] = (None, self._exception_of(own, report, ExceptionParts(*parts), item))
             tracebacks.append(traceback)
         if found:
-            self._feedback.show_stderr(self, info, tracebacks)
+            self._feedback.show_stderr(self, info, report, tracebacks)
         return found
 
     def _unpickled(self, data: bytes, is_of_exception: bool = False) -> Any:
         return unpickled(data, self._module or "", self._trusts_results, self._classes, is_of_exception)
 
-    def _failure(self, info: dict[str, Any]) -> Exception:
-        output = recorded_output(info) if self._module else b""
+    def _failure(self, info: dict[str, Any], report: Report) -> Exception:
         items = "" if not self._items else f"item {self._items[0]}"
         if len(self._items) > 1:
             items = f"one of the items {self._items[0]} to {self._items[-1]}"
-        return self._exception_of(info, Reports(*(split_report(output, word)[1] for word in Reports._fields)), items)
+        parts = ExceptionParts(report.data("raised"), report.data("attributes"), report.data("arguments"))
+        return self._exception_of(info, report, parts, items)
 
-    def _exception_of(self, info: dict[str, Any], reports: Reports, items: str) -> Exception:
+    def _exception_of(self, info: dict[str, Any], report: Report, parts: ExceptionParts, items: str) -> Exception:
         traceback = (info["result"] or {}).get("stderr_tail") or ""
         read = functools.partial(self._unpickled, is_of_exception=True)
-        raised = Raised(reports, traceback, self._module or "", list(self._classes.values()), read)
-        advice = self._feedback.advice_for_failure(recorded_output(info), traceback) if self._module else ""
+        raised = Raised(parts, traceback, self._module or "", list(self._classes.values()), read)
+        advice = self._feedback.advice_for_failure(report, traceback)
         advice = advice or self._feedback.advice_for_packages((info["result"] or {}).get("error") or "")
         failure = job_failure(self, info, raised.classes, items, advice)
         for name, value in raised.attributes.items():

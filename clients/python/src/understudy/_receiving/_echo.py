@@ -12,6 +12,7 @@ import time
 from typing import IO, TYPE_CHECKING, Any, Literal, TypeAlias, get_args
 
 from .._errors import Refused, UnderstudyError
+from ._reports import Report
 
 if TYPE_CHECKING:
     from .._job import Job
@@ -97,11 +98,11 @@ class Echo:
         if time.monotonic() - self._began >= self._period_s:
             self._begin_period()
 
-    def stdout(self, job: Job[Any], recorded: bytes, is_truncated: bool) -> None:
+    def stdout(self, job: Job[Any], report: Report, is_truncated: bool) -> None:
         """Repeats stay, because they may be rows of a table."""
         if self._show != "all":
             return
-        printed = job._without_reports(recorded).decode(errors="replace")
+        printed = report.printed().decode(errors="replace")
         if not printed:
             return
         with self._lock:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .._warnings import Warner
 from ._echo import Echo, Show, check_show
-from ._reports import recorded_output, text_of_report
+from ._reports import Report
 
 if TYPE_CHECKING:
     from .._job import Job
@@ -144,32 +144,31 @@ class Feedback:
         self.batch_ids: list[str] = []
         self.is_cancelled = False
 
-    def on_end(self, job: Job[Any], info: dict[str, Any]) -> list[Finding]:
+    def on_end(self, job: Job[Any], info: dict[str, Any], report: Report) -> list[Finding]:
         """Shows the output of a function. Returns its warnings, which wait for the user's thread."""
         if not info["result"] or info["state"] == "cancelled":
             return []
-        output = recorded_output(info)
-        self.group.echo.stdout(job, output, bool(info["result"].get("truncated")))
+        self.group.echo.stdout(job, report, bool(info["result"].get("truncated")))
         if info["state"] == "succeeded":
-            self.show_stderr(job, info, [])
+            self.show_stderr(job, info, report, [])
         node = f"the node {_shown(info['attempts'][-1]['node'])}" if info.get("attempts") else "its node"
-        left_behind = [*info["result"].get("left_behind", ()), *_list_in(output, "files-discarded")]
-        unused = _list_in(output, "files-unused")
+        left_behind = [*info["result"].get("left_behind", ()), *report.values("files-discarded")]
+        unused = report.values("files-unused")
         left_behind = [name for name in left_behind if name not in unused]
-        found = [self._versions(_list_in(output, "package-version"), node), self._files(left_behind, node)]
+        found = [self._versions(report.values("package-version"), node), self._files(left_behind, node)]
         findings = [finding for finding in found if finding]
         self.group.record(findings)
         return findings
 
-    def show_stderr(self, job: Job[Any], info: dict[str, Any], tracebacks: list[str]) -> None:
+    def show_stderr(self, job: Job[Any], info: dict[str, Any], report: Report, tracebacks: list[str]) -> None:
         """Leaves out these tracebacks, which exceptions have."""
         if info["result"].get("has_stderr"):
-            note = text_of_report(recorded_output(info), "from-source")
+            note = report.text("from-source")
             known = [*tracebacks, f"understudy: {note}\n"] if note else tracebacks
             self.group.echo.stderr(job, info["result"].get("stderr"), known)
 
-    def advice_for_failure(self, output: bytes, traceback: str) -> str:
-        module = _shown(text_of_report(output, "missing-module"))
+    def advice_for_failure(self, report: Report, traceback: str) -> str:
+        module = _shown(report.text("missing-module"))
         # The other items of a chunk may have failed in other ways.
         if not module or module not in traceback:
             return ""
@@ -219,15 +218,6 @@ def telling_of_open_jobs(caller: Caller, jobs: Iterable[Job[Any]]) -> Iterator[N
     except KeyboardInterrupt as interrupt:
         caller.tell_of_open_jobs(interrupt, jobs)
         raise
-
-
-def _list_in(output: bytes, word: str) -> list[Any]:
-    """Empty also if the function itself has printed such a line."""
-    try:
-        found = json.loads(text_of_report(output, word) or "[]")
-    except ValueError:
-        return []
-    return found if isinstance(found, list) else []
 
 
 def _shown(name: object) -> str:

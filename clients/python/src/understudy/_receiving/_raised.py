@@ -15,7 +15,7 @@ from .._worker._messages import ARGUMENTS
 from ._reports import known_class
 
 
-class Reports(NamedTuple):
+class ExceptionParts(NamedTuple):
     """What the runner says of an exception. Older runners say less."""
 
     raised: bytes | None
@@ -27,9 +27,9 @@ class Raised:
     """The exception of a call, as far as it can be read here."""
 
     def __init__(
-        self, reports: Reports, traceback: str, own_module: str, sent: Iterable[type], read: Callable[[bytes], Any]
+        self, parts: ExceptionParts, traceback: str, own_module: str, sent: Iterable[type], read: Callable[[bytes], Any]
     ) -> None:
-        names: list[tuple[str, str]] = json.loads(reports.raised or "[]")
+        names: list[tuple[str, str]] = json.loads(parts.raised or "[]")
         found = [known_class(module, name, own_module, sent) for module, name in names]
         #: Its class and the bases of that, where this program has them.
         self.classes = [kind for kind in found if kind]
@@ -41,8 +41,8 @@ class Raised:
         self._is_whole = bool(found and found[0])
         pickles: dict[str, bytes] = {}
         with self._if_readable():
-            pickles = dict(read(reports.attributes)) if reports.attributes else {}
-        if arguments := reports.arguments or pickles.get(ARGUMENTS):
+            pickles = dict(read(parts.attributes)) if parts.attributes else {}
+        if arguments := parts.arguments or pickles.get(ARGUMENTS):
             with self._if_readable():
                 self._args = tuple(read(arguments))
         else:

@@ -1,27 +1,52 @@
-"""The last line of a function's output, in which `_runner` reports its result or its exception."""
+"""The lines of a function's output in which the runner reports."""
 
 from __future__ import annotations
 
 import base64
+import json
+import re
 import sys
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, get_args
+
+from .._worker._messages import Word
+
+_LINE = re.compile(rf"\n::({'|'.join(get_args(Word))}) (.*)".encode())
 
 
-def split_report(output: bytes, word: str) -> tuple[bytes, bytes | None]:
-    """What a function has printed, and what the last line reports under this word."""
-    printed, mark, rest = output.rpartition(f"\n::{word} ".encode())
-    line, _, later = rest.partition(b"\n")
-    return (printed + later, base64.b64decode(line)) if mark else (output, None)
+class Report:
+    """The last line of each word counts, because the function itself may have printed such a line."""
 
+    def __init__(self, output: bytes) -> None:
+        self._output = output
+        self._lines = {line[1].decode(): line for line in _LINE.finditer(output)}
 
-def text_of_report(output: bytes, word: str) -> str:
-    """Empty also if the function itself has printed such a line."""
-    try:
-        report = split_report(output, word)[1]
-    except ValueError:
-        return ""
-    return (report or b"").decode(errors="replace")
+    def printed(self) -> bytes:
+        """What the function has printed."""
+        parts, start = [], 0
+        for line in sorted(self._lines.values(), key=re.Match.start):
+            parts.append(self._output[start : line.start()])
+            start = line.end() + 1
+        return b"".join([*parts, self._output[start:]])
+
+    def is_in_last(self, word: Word, count_bytes: int) -> bool:
+        return word in self._lines and self._lines[word].start() >= len(self._output) - count_bytes
+
+    def data(self, word: Word) -> bytes | None:
+        try:
+            return base64.b64decode(self._lines[word][2])
+        except (KeyError, ValueError):
+            return None
+
+    def text(self, word: Word) -> str:
+        return (self.data(word) or b"").decode(errors="replace")
+
+    def values(self, word: Word) -> list[Any]:
+        try:
+            found = json.loads(self.text(word) or "[]")
+        except ValueError:
+            return []
+        return found if isinstance(found, list) else []
 
 
 def recorded_output(info: dict[str, Any]) -> bytes:
