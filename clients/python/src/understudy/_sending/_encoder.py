@@ -150,7 +150,7 @@ class Encoder:
         if packages and self.encoding >= Encoding.V0_6:
             call["packages"] = packages
         self.modules_sum = hashlib.sha256(repr((modules, call.get("other_files"), top_line)).encode()).hexdigest()[:16]
-        names = self._preload.modules(last.modules, last.uses, own, function.is_compared, needs_client)
+        names = self._preload.modules(last.modules, last.uses, own, function.is_compared, needs_client, self.encoding)
         # A reused process keeps what its calls import, and each list of modules would need another process.
         is_chunk = chunks.size > 1 and self.encoding >= Encoding.V0_6
         payload = self._payload([] if self._is_reused and names else names, parts, is_chunk, top_line)

@@ -17,8 +17,9 @@ from weakref import WeakKeyDictionary
 import cloudpickle
 from cloudpickle.cloudpickle import _dynamic_class_reduce
 
+from ._environment import may_set_variables
 from ._generators import is_generator
-from ._modules import ENVIRONMENT_NAMES, Uses, archive, is_local
+from ._modules import Uses, archive, is_local
 from ._parts import Call, imported, random_function, writable_map
 from ._pickles import is_plain
 from ._source import find_import
@@ -135,7 +136,7 @@ class LivePickler(cloudpickle.Pickler):  # type: ignore[misc]
     def _note_uses(self, code: CodeType) -> None:
         imports = set(_imports_of(code))
         names = set(code.co_names)
-        self.uses.add(Uses(imports, names, {"sys", "path"} <= names or not names.isdisjoint(ENVIRONMENT_NAMES)))
+        self.uses.add(Uses(imports, names, {"sys", "path"} <= names or may_set_variables(code)))
         for inner in code.co_consts:
             if isinstance(inner, CodeType):
                 self._note_uses(inner)

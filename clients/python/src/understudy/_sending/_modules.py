@@ -21,6 +21,7 @@ from pathlib import Path
 from types import FunctionType
 
 from .._warnings import Warner, level_of_user
+from ._environment import ENVIRONMENT_NAMES, may_set_variables
 from ._module_files import description_of, source_of
 from ._pickles import is_plain
 
@@ -31,8 +32,6 @@ COMPARED_FILES = 1_000
 _PYTHON_SUFFIXES = (".py", ".pyc", ".pyi", ".typed")
 #: Documents change no result, and two builds of the same sources differ.
 _UNCOMPARED_SUFFIXES = (".md", ".rst", ".so", ".pyd", ".dylib", ".o")
-#: Names by which code changes its environment.
-ENVIRONMENT_NAMES = {"environ", "environb", "putenv", "load_dotenv"}
 #: Homebrew names the standard library by a link, and loads it from the real folder.
 _STANDARD_FOLDERS = {Path(sysconfig.get_path("stdlib")), Path(os.__file__).parent}
 _STANDARD_FOLDERS |= {folder.resolve() for folder in _STANDARD_FOLDERS}
@@ -226,7 +225,11 @@ def _uses(text: bytes) -> Uses:
     imports = [one.name for node in nodes if isinstance(node, ast.Import) for one in node.names]
     imports += [node.module or "" for node in nodes if isinstance(node, ast.ImportFrom) and not node.level]
     names = set(re.findall(r"\w+", text.decode(errors="replace")))
-    return Uses(set(imports), names, b"sys.path" in text or not names.isdisjoint(ENVIRONMENT_NAMES))
+    uses = Uses(set(imports), names, b"sys.path" in text)
+    if not names.isdisjoint(ENVIRONMENT_NAMES):
+        with contextlib.suppress(SyntaxError):
+            uses.prepares_imports |= may_set_variables(compile(text, "<module>", "exec", dont_inherit=True))
+    return uses
 
 
 def archive(files: Mapping[str, bytes]) -> bytes:

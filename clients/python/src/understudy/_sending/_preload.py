@@ -8,7 +8,9 @@ import pkgutil
 import sys
 from collections.abc import Iterable
 
+from ._environment import ENVIRONMENT_NAMES
 from ._modules import OwnCode, Uses
+from ._replay import Encoding
 
 #: Tells a node that the script imports its modules, and does nothing else, if its name is `__preload__`.
 FIRST_LINE = "# understudy: preload"
@@ -30,26 +32,31 @@ class Preload:
         self._so_far: frozenset[str] = frozenset()
 
     def modules(
-        self, loaded: set[str], sent: Uses, own: OwnCode, is_compared: bool, needs_client: bool
+        self, loaded: set[str], sent: Uses, own: OwnCode, is_compared: bool, needs_client: bool, encoding: Encoding
     ) -> list[str] | None:
         """Unpickling imports `loaded`, and the code in the pickle uses `sent`. `None` if nothing may be preloaded."""
         local = own.uses
         if not self._is_on or not self._packages.isdisjoint(own.packages):
             return None
         # Libraries read variables such as OMP_NUM_THREADS when they are imported.
-        if local.prepares_imports:
+        if _prepares_imports(local, encoding):
             return []
         names = set(loaded)
-        if not sent.prepares_imports:
+        if not _prepares_imports(sent, encoding):
             names |= sent.imports | local.imports
             for package in {name.partition(".")[0] for name in names}.intersection(_LAZY):
                 names.update(f"{package}.{name}" for name in _submodules(package) & (sent.names | local.names))
         chosen = frozenset(name for name in names if name.partition(".")[0] in self._packages)
         if needs_client:
             chosen |= {"understudy"}
-        if not is_compared and not sent.prepares_imports:
+        if not is_compared and not _prepares_imports(sent, encoding):
             self._so_far = chosen = self._so_far | chosen
         return sorted(chosen)
+
+
+def _prepares_imports(uses: Uses, encoding: Encoding) -> bool:
+    """For older keys, reading the environment counts too."""
+    return uses.prepares_imports or (encoding < Encoding.V0_7 and not uses.names.isdisjoint(ENVIRONMENT_NAMES))
 
 
 @functools.cache
