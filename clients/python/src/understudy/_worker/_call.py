@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from ._caller import caller
+from ._compiled import cache_code_of
 from ._exceptions import classes_of, own_values, without_tblib
 from ._imports import count_open_files, files_below, flush_open_files, import_effects, visible_names
 from ._inputs import archive_path, buffer_of, read
@@ -182,6 +183,7 @@ class Call:
         sys.path.insert(0, folder)
         for part, is_complete in self.call["modules"]:
             archive = archive_path(part)
+            cache_code_of(archive)
             if is_complete:
                 difference = None if self.result_file else first_difference(archive, {}, [folder])
             else:

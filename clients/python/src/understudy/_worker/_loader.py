@@ -7,8 +7,10 @@ import contextlib
 import os
 import sys
 from collections.abc import Iterator
+from types import CodeType
 from typing import Any
 
+from ._compiled import code_cache
 from ._guard import LeftOut
 
 #: Functions that seed a generator, and those that make one.
@@ -55,21 +57,25 @@ class TopLoader:
     def exec_module(self, module: Any) -> None:
         module.__loader__ = module.__spec__.loader = self.loader
         self.variables, file = vars(module), module.__spec__.origin
-        tree = ast.parse(self.loader.get_data(file), file)
-        seedings = list(seeding_statements(tree))
-        tree.body = [self.guarded(statement) for statement in tree.body]
+        text = self.loader.get_data(file)
+        code, self.setup_lines = code_cache.get((file, text), lambda: self.compiled(text, file))
         self.variables[LOADER_VARIABLE] = self
         try:
-            exec(compile(ast.fix_missing_locations(tree), file, "exec", dont_inherit=True), self.variables)
+            exec(code, self.variables)
         finally:
             del self.variables[LOADER_VARIABLE]
             # After a seed at the top, all jobs would draw the same numbers.
-            for statement in seedings:
+            for statement in seeding_statements(ast.parse(text)):
                 statement.value.args = [ast.Constant(int.from_bytes(os.urandom(4), "little") >> 1)]
                 statement.value.keywords = []
                 with contextlib.suppress(Exception, LeftOut):
                     again = ast.fix_missing_locations(ast.Module([statement], []))
                     exec(compile(again, file, "exec", dont_inherit=True), self.variables)
+
+    def compiled(self, text: bytes, file: str) -> tuple[CodeType, set[int]]:
+        tree = ast.parse(text, file)
+        tree.body = [self.guarded(statement) for statement in tree.body]
+        return compile(ast.fix_missing_locations(tree), file, "exec", dont_inherit=True), self.setup_lines
 
     def guarded(self, statement: ast.stmt) -> ast.stmt:
         is_text = isinstance(statement, ast.Expr) and isinstance(statement.value, ast.Constant)

@@ -14,6 +14,7 @@ from typing import Any
 
 from ._call import Call
 from ._caller import caller
+from ._compiled import code_cache
 from ._imports import flush_open_files
 from ._inputs import path_of
 
@@ -40,6 +41,7 @@ def run(main: dict[str, Any], result_file: str, threads: int, preloaded: Any) ->
         with Path(os.environ[CALL_VARIABLE]).open("rb") as file:
             Call(pickle.load(file), main, result_file).load()
     elif main["__name__"] == "__main__":
+        code_cache.call_pid = os.getpid()
         if "numpy.random" in sys.modules:
             sys.modules["numpy.random"].seed()
         os.environ[CALL_VARIABLE] = f"/proc/{os.getpid()}/fd/0"
@@ -53,6 +55,7 @@ def run(main: dict[str, Any], result_file: str, threads: int, preloaded: Any) ->
 def preload(cloudpickle: str, modules: list[str]) -> None:
     from . import _top  # noqa: F401
 
+    code_cache.start_server()
     if cloudpickle:
         sys.path.insert(0, path_of(cloudpickle))
         with contextlib.suppress(ImportError):
