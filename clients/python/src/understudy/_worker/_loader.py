@@ -3,27 +3,14 @@
 from __future__ import annotations
 
 import ast
-import contextlib
-import os
 import sys
-from collections.abc import Iterator
 from types import CodeType
 from typing import Any
 
 from ._compiled import code_cache
 from ._guard import LeftOut
+from ._seeds import renew_seeds
 
-#: Functions that seed a generator, and those that make one.
-SEEDING_CALLS = (
-    "seed",
-    "manual_seed",
-    "manual_seed_all",
-    "seed_everything",
-    "seed_instance",
-    "set_random_seed",
-    "set_seed",
-)
-GENERATOR_CALLS = ("Random", "RandomState", "default_rng")
 #: The variable of the module under which its statements find the loader.
 LOADER_VARIABLE = "__understudy_loader__"
 
@@ -64,13 +51,7 @@ class TopLoader:
             exec(code, self.variables)
         finally:
             del self.variables[LOADER_VARIABLE]
-            # After a seed at the top, all jobs would draw the same numbers.
-            for statement in seeding_statements(ast.parse(text)):
-                statement.value.args = [ast.Constant(int.from_bytes(os.urandom(4), "little") >> 1)]
-                statement.value.keywords = []
-                with contextlib.suppress(Exception, LeftOut):
-                    again = ast.fix_missing_locations(ast.Module([statement], []))
-                    exec(compile(again, file, "exec", dont_inherit=True), self.variables)
+            renew_seeds(text, self.variables)
 
     def compiled(self, text: bytes, file: str) -> tuple[CodeType, set[int]]:
         tree = ast.parse(text, file)
@@ -99,26 +80,3 @@ class TopLoader:
             self.left_out.append((self.line, str(error)))
             return True
         return False
-
-
-def seeding_statements(tree: ast.Module) -> Iterator[Any]:
-    """Those of the top, and of the functions of the module that it calls."""
-    functions = {one.name: one for one in tree.body if isinstance(one, ast.FunctionDef)}
-    waiting: list[Any] = list(tree.body)
-    while waiting:
-        node = waiting.pop()
-        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
-            continue
-        if isinstance(node, ast.If) and "'__main__'" in ast.dump(node.test):
-            waiting += node.orelse
-            continue
-        waiting += [one for field in ("body", "orelse", "finalbody") for one in getattr(node, field, ())]
-        call = getattr(node, "value", None)
-        if not isinstance(call, ast.Call):
-            continue
-        name = getattr(call.func, "id", getattr(call.func, "attr", ""))
-        if isinstance(call.func, ast.Name) and name in functions:
-            waiting += functions.pop(name).body
-        is_of_other = isinstance(node, ast.Assign) and isinstance(node.targets[0], ast.Attribute)
-        if (isinstance(node, ast.Expr) and name in SEEDING_CALLS) or (is_of_other and name in GENERATOR_CALLS):
-            yield node
