@@ -1,9 +1,15 @@
 """What a call pays for. These tests count, and take no times."""
 
 # The fixtures are imported.
+# ruff: noqa: F811
 
+import sys
+from pathlib import Path
+
+import pytest
 from test_runner import imported, own_folder, url, write  # noqa: F401
 
+from understudy import Cluster
 from understudy._sending._environment import may_set_variables
 
 READS = [
@@ -31,3 +37,31 @@ WRITES = [
 
 def test_only_what_may_set_a_variable_stops_preloading():
     assert [line for line in READS + WRITES if may_set_variables(compile(line, "", "exec"))] == WRITES
+
+
+@pytest.mark.parametrize("fields", [{}, {"key": "warm"}, {"workdir": "/"}], ids=str)
+def test_a_warm_call_compiles_nothing_and_imports_only_the_modules_of_the_user(url, fields):
+    counter = """
+        import os, sys
+        sys.events = []
+        sys.addaudithook(lambda kind, args: kind in ("compile", "import") and sys.events.append((kind, str(args[0]))))
+        os.register_at_fork(after_in_child=sys.events.clear)
+        """
+    write("node/sitecustomize.py", counter)
+    write("lab/__init__.py", "")
+    write("lab/utils.py", "import numpy as np\ndef set_seed(seed): np.random.seed(seed)")
+    text = """
+        import os, sys, pandas
+        from . import utils
+        DATA = os.environ.get("DATA", "data")
+        utils.set_seed(1)
+        def events(_): return os.environ["HOME"] and sys.events
+        """
+    module, variables = imported("lab.model", text), {"PYTHONPATH": Path("node").absolute()}
+    first, warm = Cluster(url).map(module.events, range(2), env=variables, **fields)
+    assert "compile" in dict(first) and "compile" not in dict(warm)
+    packages = {name.partition(".")[0] for _, name in warm}
+    if "workdir" in fields:
+        # Such a job has cloudpickle inside it, where the fork server does not look.
+        packages -= {"cloudpickle", *sys.stdlib_module_names}
+    assert packages == {"lab"}
