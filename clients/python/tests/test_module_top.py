@@ -3,6 +3,9 @@
 # The fixtures are imported.
 # ruff: noqa: F811
 
+from pathlib import Path
+
+import pytest
 from test_runner import imported, own_folder, url, write  # noqa: F401
 
 from understudy import Cluster
@@ -35,3 +38,30 @@ def test_a_seeding_function_gets_only_its_own_argument_and_global_generators_sti
         """
     calls, numbers = zip(*Cluster(url).map(imported("trials", text).trial, range(2)), strict=True)
     assert calls == ([42, 7], [42, 7]) and len({*numbers[0], *numbers[1]}) == 8
+
+
+TAX = """
+    import subprocess
+    try: RATE = int(subprocess.check_output(["echo", "19"]))
+    except: RATE = 0
+    """
+
+
+@pytest.mark.parametrize(
+    "body", ["return 100 + tax.RATE", "return prices.GROSS", "from . import tax; return 100 + tax.RATE"]
+)
+def test_a_helper_that_the_function_needs_is_imported_without_the_guard(url, tmp_path, body):
+    write("shop/tax.py", TAX)
+    write("shop/prices.py", "from .tax import RATE\nGROSS = 100 + RATE")
+    write("shop/fresh.py", f"open({str(tmp_path / 'kept')!r}, 'w').close()")
+    write("shop/__init__.py", "")
+    module = imported("shop.model", f"from . import tax, prices, fresh\ndef gross(): {body}")
+    write("kept", "result")
+    assert Cluster(url).submit(module.gross).result() == 119
+    assert Path("kept").read_text() == "result"
+
+
+def test_a_job_says_that_a_module_has_caught_the_guard(url):
+    write("tax.py", TAX)
+    job = Cluster(url).submit(imported("model", "import tax\ndef one(): return 1").one)
+    assert job.result() == 1 and "ran without line 1" in job.stderr and "it starts a program" in job.stderr

@@ -26,6 +26,7 @@ from ._caller import is_package_name
 from ._function import Function
 from ._generators import is_generator
 from ._maps import writable_map_of
+from ._module_top import imported_with
 from ._modules import OwnCode, OwnModules
 from ._parts import NamingPickler, Parts, separated
 from ._pickles import PROTOCOL, RESULT_FILE, pickled
@@ -72,6 +73,7 @@ class Encoder:
         self._modules, self._preload, self._is_reused = modules, preload, is_reused
         self.encoding = envelope.encoding if function.is_live else Encoding.V0_3
         self._source = function.source.copy()
+        self._known_helpers: dict[frozenset[str], list[str]] = {}
         #: The random generators of the last job.
         self.generators: list[object] = []
         #: Differs if the last job needs other modules of the user.
@@ -143,6 +145,8 @@ class Encoder:
         needs_client = with_top is not None and _uses_client(with_top)
         if with_top and function.top and not top_line:
             call["top"] = (function.top.last_setup_line, needs_client)
+        if with_top and self.encoding >= Encoding.V0_7:
+            call["helpers"] = self._helpers(used, with_top)
         if with_top and function.needs_folder:
             call["needs_folder"] = True
         self.named_packages = self._packages_among(used, own)
@@ -165,6 +169,17 @@ class Encoder:
         if self.function.top and self._definitions.replaces_import:
             return self._modules.with_top_of(self.function.module, used)
         return None
+
+    def _helpers(self, used: frozenset[str], code: OwnCode) -> list[str]:
+        """The user's modules that the job imports even without the top."""
+        if used not in self._known_helpers:
+            uses = self._pickler.uses
+            # `from package import module` in the function, also with a relative name.
+            package = self.function.module.rpartition(".")[0]
+            above = [*uses.imports, *(f"{package}.{name}".strip(".") for name in uses.imports)]
+            inner = [f"{module}.{name}" for module in above for name in uses.names]
+            self._known_helpers[used] = imported_with([*used, *inner], code, self.function.module)
+        return self._known_helpers[used]
 
     def _top_line(self, parts: Parts) -> str:
         """All that only the top needs, in one line of the payload. An earlier job's line can then take its place."""

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import ast
+import contextlib
 import dataclasses
 import functools
+import importlib.util
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from importlib.machinery import SourceFileLoader
 
 from ._module_files import imported_text
+from ._modules import OwnCode, module_name
 
 #: Importing them sets up nothing for other code.
 _PLAIN_PACKAGES = sys.stdlib_module_names | {"numpy", "pandas", "scipy", "understudy"}
@@ -37,6 +40,33 @@ def top_to_run(name: str) -> Top | None:
     parts = name.split(".")
     tops = [_top_of(imported_text(".".join(parts[: count + 1]))) for count in range(len(parts))]
     return tops[-1] if any(top.may_have_effects for top in tops) else None
+
+
+def imported_with(names: Iterable[str], code: OwnCode, own_module: str) -> list[str]:
+    """The user's modules that an import of these runs, apart from the function's own."""
+    files = {module_name(path): (path, text) for one in code.packages.values() for path, text in one.sources.items()}
+    found, waiting = {own_module}, list(names)
+    while waiting:
+        name = waiting.pop()
+        if name and name not in found:
+            found.add(name)
+            waiting.append(name.rpartition(".")[0])
+            waiting += _imports_at_top(*files[name]) if name in files else []
+    return sorted(found.intersection(files) - {own_module})
+
+
+@functools.lru_cache(maxsize=1 << 14)
+def _imports_at_top(path: str, text: bytes) -> list[str]:
+    package, names = path.rpartition("/")[0].replace("/", "."), []
+    with contextlib.suppress(SyntaxError, ValueError, RecursionError):
+        for node in _run_at_import(ast.parse(text)):
+            if isinstance(node, ast.Import):
+                names += [one.name for one in node.names]
+            elif isinstance(node, ast.ImportFrom):
+                with contextlib.suppress(ImportError):
+                    above = importlib.util.resolve_name("." * node.level + (node.module or ""), package)
+                    names += [f"{above}.{one.name}" for one in node.names]
+    return names
 
 
 @functools.lru_cache(maxsize=256)

@@ -115,7 +115,7 @@ class OwnCode:
     def warn_of_changed_constants(self, sent_module: str | None) -> None:
         """A node imports these packages anew, so it does not see what this program has assigned to their variables."""
         for path, text in (item for package in self.packages.values() for item in package.sources.items()):
-            module = _module_name(path)
+            module = module_name(path)
             values = getattr(sys.modules.get(module), "__dict__", {}) if module != sent_module else {}
             for name, written in _constants(text).items() if values else ():
                 now = values.get(name, written)
@@ -184,7 +184,7 @@ class OwnModules:
         package = Package()
         for inner, path in sorted(files.items()):
             if path.suffix == ".py":
-                package.sources[inner] = source_of(path, _module_name(inner), self._warner)
+                package.sources[inner] = source_of(path, module_name(inner), self._warner)
             elif path.suffix not in _PYTHON_SUFFIXES:
                 package.is_complete = False
                 is_compared = path.suffix not in _UNCOMPARED_SUFFIXES and "/." not in inner
@@ -195,7 +195,7 @@ class OwnModules:
         return package
 
 
-def _module_name(path: str) -> str:
+def module_name(path: str) -> str:
     return path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
 
 

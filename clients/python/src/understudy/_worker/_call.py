@@ -202,9 +202,8 @@ class Call:
         from ._top import ModuleTop
 
         name = self.shared["module"]
-        last_setup_line, uses_client = self.call["top"]
         if name not in self.tops:
-            self.tops[name] = ModuleTop(name, last_setup_line, uses_client, self.emptied_folders())
+            self.tops[name] = ModuleTop(name, self.call, self.emptied_folders())
             caller.logging.renew_named_levels()
         self.top = self.tops[name]
         if self.top.folder and not self.call.get("needs_folder"):

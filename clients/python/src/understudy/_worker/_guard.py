@@ -41,19 +41,42 @@ class FileGuard:
         self.thread: int | None = None
         #: The job's folders, and what the top itself has made.
         self.own_paths: set[str] = set()
+        self.module = ""
+        #: The modules that the function needs. It would import them even without the top.
+        self.helpers: list[str] = []
+        #: Why the guard has stepped in. A bare `except:` may have caught that.
+        self.cause = ""
 
     @contextlib.contextmanager
-    def outside(self, folders: list[str]) -> Iterator[None]:
+    def outside(self, folders: list[str], module: str, helpers: list[str]) -> Iterator[None]:
         # A hook cannot be removed, so only a process that runs a top gets it.
         if not self.has_hook:
             self.has_hook = True
             sys.addaudithook(self.on_event)
         self.own_paths = {os.path.realpath(folder) for folder in folders if folder}
-        self.thread = get_ident()
+        self.thread, self.module, self.helpers = get_ident(), module, helpers
         try:
             yield
         finally:
             self.thread = None
+
+    def is_exempt(self, frame: Any) -> bool:
+        """Whether this belongs to the import of an installed module or of a helper."""
+        is_innermost = True
+        while frame:
+            code, name = frame.f_code, frame.f_globals.get("__name__")
+            if code.co_name == "<module>" and code.co_filename != "<string>":
+                if name in self.helpers or (is_innermost and is_library_file(code.co_filename)):
+                    return True
+                if name == self.module:
+                    return False
+                is_innermost = False
+            frame = frame.f_back
+        return False
+
+    def refuse(self, cause: str) -> None:
+        self.cause = self.cause or cause
+        raise LeftOut(cause)
 
     def on_event(self, event: str, args: tuple[Any, ...]) -> None:
         if self.thread is None or event not in WATCHED_EVENTS or self.thread != get_ident():
@@ -61,13 +84,13 @@ class FileGuard:
         if event == "open" and (not args[2] & (os.O_WRONLY | os.O_RDWR | os.O_TRUNC) or args[2] & os.O_APPEND):
             return
         frame = sys._getframe(1)
-        if is_import_of_library(frame):
+        if self.is_exempt(frame):
             return
         if event in PROGRAM_EVENTS:
             while frame.f_back and frame.f_globals.get("__name__") in ("subprocess", "os"):
                 frame = frame.f_back
             if not is_library_file(frame.f_code.co_filename):
-                raise LeftOut("it starts a program")
+                self.refuse("it starts a program")
             return
         for path_index, folder_index in DESTROYING_EVENTS.get(event, [(0, 2)]):
             if isinstance(args[path_index], (str, bytes, os.PathLike)):
@@ -87,18 +110,11 @@ class FileGuard:
         is_own = any(f"{path}/".startswith(f"{own}/") for own in self.own_paths)
         is_cache = "/.cache/" in path or "/__pycache__/" in path or path.endswith(".lock")
         if not is_own and not is_cache and event != "os.mkdir" and (not is_write or os.path.isfile(path)):
-            raise LeftOut(f"it could change {path}")
+            self.refuse(f"it could change {path}")
 
 
 def is_library_file(file: str) -> bool:
     return "-packages/" in file or file.startswith((os.path.dirname(os.__file__), "<frozen"))
-
-
-def is_import_of_library(frame: Any) -> bool:
-    """Whether the innermost module that is being imported is an installed one."""
-    while frame and (frame.f_code.co_name != "<module>" or frame.f_code.co_filename == "<string>"):
-        frame = frame.f_back
-    return bool(frame) and is_library_file(frame.f_code.co_filename)
 
 
 file_guard = FileGuard()

@@ -8,7 +8,7 @@ from types import CodeType
 from typing import Any
 
 from ._compiled import code_cache
-from ._guard import LeftOut
+from ._guard import LeftOut, file_guard
 from ._seeds import renew_seeds
 
 #: The variable of the module under which its statements find the loader.
@@ -68,7 +68,7 @@ class TopLoader:
         return ast.copy_location(ast.With([ast.withitem(context, None)], [statement]), statement)
 
     def __call__(self, line: int) -> TopLoader:
-        self.line = line
+        self.line, file_guard.cause = line, ""
         return self
 
     def __enter__(self) -> None:
@@ -79,4 +79,6 @@ class TopLoader:
         if isinstance(error, LeftOut) or (self.left_out and isinstance(error, Exception)):
             self.left_out.append((self.line, str(error)))
             return True
+        if file_guard.cause:
+            self.left_out.append((self.line, file_guard.cause))
         return False

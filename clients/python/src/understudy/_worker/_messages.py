@@ -75,6 +75,8 @@ if TYPE_CHECKING:
         other_files: Part
         reads_own_files: bool
         needs_folder: bool
+        #: The user's modules that the function needs.
+        helpers: list[str]
 
 
 def report(word: Word, data: bytes) -> None:

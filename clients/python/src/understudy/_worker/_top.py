@@ -13,11 +13,14 @@ import sys
 import threading
 import traceback
 from collections.abc import Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ._guard import LeftOut, file_guard
 from ._imports import files_below, import_effects, visible_names
 from ._loader import TopLoader
+
+if TYPE_CHECKING:
+    from ._messages import CallFields
 
 #: The methods of `Cluster` that ask a node.
 REQUESTS = ("submit", "map", "batch", "schedule", "job", "status")
@@ -32,7 +35,8 @@ class TopSubmits(BaseException):
 class ModuleTop:
     """The one attempt of a process to import the module."""
 
-    def __init__(self, name: str, last_setup_line: int, uses_client: bool, own_folders: list[str]) -> None:
+    def __init__(self, name: str, call: CallFields, own_folders: list[str]) -> None:
+        last_setup_line, uses_client = call["top"]
         #: What has not run, and why.
         self.note = ""
         #: Whether that has left out a line which may change what the function returns.
@@ -48,7 +52,7 @@ class ModuleTop:
         start, folder_of_imports, own = os.getcwd(), import_effects.folder, own_folders[0]
         inputs = set(visible_names(own))
         requests = without_requests() if uses_client else contextlib.nullcontext()
-        with without_output(), requests, file_guard.outside(own_folders), with_daemon_threads():
+        with without_output(), requests, file_guard.outside(own_folders, name, call["helpers"]), with_daemon_threads():
             self.load(last_setup_line)
         # A helper of the module may have seeded them.
         for seeded in SEEDED_MODULES:
