@@ -65,3 +65,26 @@ def test_a_job_says_that_a_module_has_caught_the_guard(url):
     write("tax.py", TAX)
     job = Cluster(url).submit(imported("model", "import tax\ndef one(): return 1").one)
     assert job.result() == 1 and "ran without line 1" in job.stderr and "it starts a program" in job.stderr
+
+
+@pytest.mark.parametrize(("reuse", "chunksize"), [(False, 1), (True, 2)])
+def test_exit_handlers_of_the_top_run_but_delete_nothing_outside_the_job(url, tmp_path, reuse, chunksize):
+    text = f"""
+        import atexit, os, shutil, tempfile
+        OUT = {str(tmp_path / "out")!r}
+        def note(name, mode):
+            with open(OUT + name, mode) as file: file.write("x")
+        if "UNDERSTUDY_JOB" in os.environ:
+            os.makedirs(OUT, exist_ok=True)
+            atexit.register(note, "/appended", "a")
+            atexit.register(note, "/written", "w")
+            atexit.register(shutil.rmtree, OUT, ignore_errors=True)
+            atexit.register(os.rmdir, tempfile.mkdtemp(dir=OUT))
+            atexit.unregister(atexit.register(os.mkdir, OUT + "/withdrawn"))
+        def part(number): note("/written", "a"), note(f"/{{number}}", "w")
+        """
+    jobs = Cluster(url, reuse=reuse).batch(imported("parts", text).part, range(2), chunksize=chunksize)
+    jobs.results()
+    found = {path.name: path.read_text() for path in Path("out").iterdir()}
+    assert found == {"0": "x", "1": "x", "written": "x", "appended": "x" * (2 // chunksize)}
+    assert jobs[0].stderr.count("an exit handler of the module parts was stopped") == 1

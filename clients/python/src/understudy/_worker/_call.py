@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from ._caller import caller
 from ._compiled import cache_code_of
 from ._exceptions import classes_of, own_values, without_tblib
+from ._exit import watch_exit_handlers
 from ._imports import count_open_files, files_below, flush_open_files, import_effects, visible_names
 from ._inputs import archive_path, buffer_of, read
 from ._maps import check_map_copies, map_copies
@@ -101,7 +102,7 @@ class Call:
             return
         if not Call.open_files:
             Call.open_files = count_open_files()
-            import_effects.watch_exit_handlers()
+            watch_exit_handlers()
         self.make_calls()
         if import_effects.needs_exit:
             sys.exit(0)

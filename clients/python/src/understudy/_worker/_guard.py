@@ -27,7 +27,11 @@ DESTROYING_EVENTS: dict[str, list[tuple[int, int | None]]] = {
 }
 #: Nothing tells what another program does.
 PROGRAM_EVENTS = ("os.system", "subprocess.Popen")
-WATCHED_EVENTS = {*DESTROYING_EVENTS, *PROGRAM_EVENTS, "os.mkdir"}
+DELETING_EVENTS = ("os.remove", "os.rmdir", "shutil.rmtree")
+TEMPORARY_EVENTS = ("tempfile.mkdtemp", "tempfile.mkstemp")
+WATCHED_EVENTS = {*DESTROYING_EVENTS, *PROGRAM_EVENTS, *TEMPORARY_EVENTS, "os.mkdir"}
+#: So many temporary files are remembered.
+PRIVATE_PATHS = 1_000
 
 
 class LeftOut(BaseException):
@@ -41,6 +45,9 @@ class FileGuard:
         self.thread: int | None = None
         #: The job's folders, and what the top itself has made.
         self.own_paths: set[str] = set()
+        #: Those of them that no other job knows.
+        self.private_paths: set[str] = set()
+        self.is_at_exit = False
         self.module = ""
         #: The modules that the function needs. It would import them even without the top.
         self.helpers: list[str] = []
@@ -54,9 +61,21 @@ class FileGuard:
             self.has_hook = True
             sys.addaudithook(self.on_event)
         self.own_paths = {os.path.realpath(folder) for folder in folders if folder}
+        self.private_paths |= self.own_paths
         self.thread, self.module, self.helpers = get_ident(), module, helpers
         try:
             yield
+        finally:
+            self.thread = None
+
+    @contextlib.contextmanager
+    def at_exit(self) -> Iterator[None]:
+        """An exit handler may write a result anywhere, so only deleting is refused."""
+        self.thread, self.is_at_exit, self.cause = get_ident(), True, ""
+        self.own_paths = set(self.private_paths)
+        try:
+            with contextlib.suppress(LeftOut):
+                yield
         finally:
             self.thread = None
 
@@ -79,7 +98,13 @@ class FileGuard:
         raise LeftOut(cause)
 
     def on_event(self, event: str, args: tuple[Any, ...]) -> None:
-        if self.thread is None or event not in WATCHED_EVENTS or self.thread != get_ident():
+        if event not in WATCHED_EVENTS:
+            return
+        if event in TEMPORARY_EVENTS:
+            if len(self.private_paths) < PRIVATE_PATHS:
+                self.private_paths.add(os.path.realpath(os.fsdecode(args[0])))
+            return
+        if self.thread != get_ident():
             return
         if event == "open" and (not args[2] & (os.O_WRONLY | os.O_RDWR | os.O_TRUNC) or args[2] & os.O_APPEND):
             return
@@ -106,6 +131,8 @@ class FileGuard:
         path = os.path.realpath(path) if is_write else os.path.normpath(os.path.join(os.path.realpath(above), name))
         if not os.path.lexists(path):
             self.own_paths.add(path)
+            return
+        if self.is_at_exit and event not in DELETING_EVENTS:
             return
         is_own = any(f"{path}/".startswith(f"{own}/") for own in self.own_paths)
         is_cache = "/.cache/" in path or "/__pycache__/" in path or path.endswith(".lock")

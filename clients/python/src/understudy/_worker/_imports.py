@@ -9,7 +9,6 @@ folder and the files. A module stays, so what its import has changed of these is
 
 from __future__ import annotations
 
-import atexit
 import contextlib
 import gc
 import io
@@ -92,18 +91,6 @@ class ImportEffects:
         # With this name, `warnings` skips the frame when it looks for the importing line.
         watched.__code__ = watched.__code__.replace(co_filename=find_and_load.__code__.co_filename)
         machinery._find_and_load = watched
-
-    def watch_exit_handlers(self) -> None:
-        """An idle process is killed. A handler of the user may write a result, so it has to run within its job."""
-        register, standard = atexit.register, os.path.dirname(os.__file__)
-
-        def watched(function: Any, /, *args: Any, **keywords: Any) -> Any:
-            file = sys._getframe(1).f_code.co_filename
-            if "-packages/" not in file and not file.startswith((standard, "<frozen")):
-                self.needs_exit = True
-            return register(function, *args, **keywords)
-
-        atexit.register = watched
 
     def add_changes_since(self, before: ProcessState) -> None:
         now = ProcessState([])

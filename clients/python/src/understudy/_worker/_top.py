@@ -15,6 +15,7 @@ import traceback
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
+from ._exit import watch_exit_handlers
 from ._guard import LeftOut, file_guard
 from ._imports import files_below, import_effects, visible_names
 from ._loader import TopLoader
@@ -51,6 +52,7 @@ class ModuleTop:
             return
         start, folder_of_imports, own = os.getcwd(), import_effects.folder, own_folders[0]
         inputs = set(visible_names(own))
+        watch_exit_handlers()
         requests = without_requests() if uses_client else contextlib.nullcontext()
         with without_output(), requests, file_guard.outside(own_folders, name, call["helpers"]), with_daemon_threads():
             self.load(last_setup_line)
