@@ -88,3 +88,19 @@ def test_exit_handlers_of_the_top_run_but_delete_nothing_outside_the_job(url, tm
     found = {path.name: path.read_text() for path in Path("out").iterdir()}
     assert found == {"0": "x", "1": "x", "written": "x", "appended": "x" * (2 // chunksize)}
     assert jobs[0].stderr.count("an exit handler of the module parts was stopped") == 1
+
+
+@pytest.mark.parametrize(
+    ("top", "said"),
+    [("load(400); signal.pause()", "was still running"), ("DATA = load(80)", "MiB of that memory"), ("load(0)", "")],
+)
+def test_a_job_that_runs_out_of_memory_says_what_the_top_has_taken(url, top, said):
+    text = f"""
+        import os, signal
+        def load(mib): return b"x" * (mib << 20)
+        if "UNDERSTUDY_JOB" in os.environ: {top}
+        def fit(): return load(400), signal.pause()
+        """
+    failure = Cluster(url).submit(imported("loading", text).fit, memory="200M").exception(60)
+    assert failure.reason == "memory" and said in str(failure) and failure.job.output == b""
+    assert ("run_module_top=False" in str(failure)) == bool(said)

@@ -8,6 +8,7 @@ import functools
 import json
 import logging
 import math
+import re
 import shlex
 import threading
 from collections.abc import Iterable, Iterator, Mapping
@@ -29,6 +30,8 @@ NAMED_PACKAGES = 5
 NAME_CHARACTERS = 200
 #: Folders that tools fill in `HOME`. A test compares them with the list of the nodes.
 CACHES = ("go", "nltk_data", "node_modules", "scikit_learn_data", "snap")
+#: A top that has taken less is not named as a cause of a failure.
+LARGE_TOP_MIB = 50
 SAME_PACKAGES = 'Cluster(packages="same")'
 #: In the error of a job whose environment uv has not built.
 NOT_INSTALLED = "its packages could not be installed"
@@ -175,6 +178,20 @@ class Feedback:
         if self._has_packages:
             return f"understudy: the job's packages lack the module {module}; add its package to packages=[…]"
         return f"understudy: the node lacks the module {module}; {SAME_PACKAGES} or packages=[…] installs it for jobs"
+
+    def advice_for_limit(self, report: Report, reason: str) -> str:
+        module = _shown(report.text("top-began"))
+        cost = re.fullmatch(r"(\d+) (\d+)", report.text("top-ended"))
+        # The kernel ends a process with a signal when the machine runs out of memory.
+        if module and not cost and reason in ("memory", "timeout", "quiet", "signal"):
+            said = "was still running, and the function had not started"
+        elif cost and reason == "timeout" and int(cost[1]):
+            said = f"took {cost[1]} s of that time"
+        elif cost and reason == "memory" and int(cost[2]) >= LARGE_TOP_MIB:
+            said = f"took {cost[2]} MiB of that memory"
+        else:
+            return ""
+        return f"understudy: the top of the module {module} {said}; Cluster(run_module_top=False) leaves it out"
 
     def advice_for_packages(self, error: str) -> str:
         return SAME_ADVICE if self.has_same_packages and NOT_INSTALLED in error else ""

@@ -200,11 +200,13 @@ class Call:
                 sys.path.insert(sys.path.index(folder) + 1 if is_complete else len(sys.path), archive)
 
     def run_top(self) -> None:
-        from ._top import ModuleTop
+        from ._top import ModuleTop, reporting_cost
 
         name = self.shared["module"]
         if name not in self.tops:
-            self.tops[name] = ModuleTop(name, self.call, self.emptied_folders())
+            is_job = self.main["__name__"] == "__main__"
+            with reporting_cost(name) if is_job else contextlib.nullcontext():
+                self.tops[name] = ModuleTop(name, self.call, self.emptied_folders())
             caller.logging.renew_named_levels()
         self.top = self.tops[name]
         if self.top.folder and not self.call.get("needs_folder"):

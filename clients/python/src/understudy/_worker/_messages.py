@@ -25,6 +25,8 @@ Word = Literal[
     "files",
     "files-discarded",
     "files-unused",
+    "top-began",
+    "top-ended",
 ]
 
 if TYPE_CHECKING:

@@ -9,8 +9,10 @@ import contextlib
 import importlib
 import io
 import os
+import resource
 import sys
 import threading
+import time
 import traceback
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
@@ -19,6 +21,7 @@ from ._exit import watch_exit_handlers
 from ._guard import LeftOut, file_guard
 from ._imports import files_below, import_effects, visible_names
 from ._loader import TopLoader
+from ._messages import report
 
 if TYPE_CHECKING:
     from ._messages import CallFields
@@ -115,6 +118,16 @@ class ModuleTop:
             members = {one.name: one.value for one in found}
             return found if found.__bases__ == tuple(args[0]) and members == args[3] else None
         return None
+
+
+@contextlib.contextmanager
+def reporting_cost(module: str) -> Iterator[None]:
+    """A job that is killed at a limit cannot say afterwards what it was doing."""
+    report("top-began", module.encode())
+    began, peak_kib = time.monotonic(), resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    yield
+    growth_mib = (resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - peak_kib) >> 10
+    report("top-ended", b"%d %d" % (time.monotonic() - began, growth_mib))
 
 
 @contextlib.contextmanager
