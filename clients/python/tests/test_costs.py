@@ -3,6 +3,8 @@
 # The fixtures are imported.
 # ruff: noqa: F811
 
+import importlib.util
+import json
 import sys
 from pathlib import Path
 
@@ -65,3 +67,18 @@ def test_a_warm_call_compiles_nothing_and_imports_only_the_modules_of_the_user(u
         # Such a job has cloudpickle inside it, where the fork server does not look.
         packages -= {"cloudpickle", *sys.stdlib_module_names}
     assert packages == {"lab"}
+
+
+@pytest.mark.parametrize("magic", [importlib.util.MAGIC_NUMBER, b"none"], ids=["same Python", "other Python"])
+def test_the_callable_of_a_batch_is_stored_once(url, monkeypatch, magic):
+    text = """
+        class Model:
+            def __init__(self): self.table = list(range(50_000))
+            def run(self, item): return len(self.table), item is self
+        """
+    model, cluster = imported("large", text).Model(), Cluster(url)
+    monkeypatch.setattr(importlib.util, "MAGIC_NUMBER", magic)
+    jobs = cluster.batch(model.run, [1, model])
+    assert jobs.results() == [(50_000, False), (50_000, True)]
+    first, second = (cluster._nodes.json("GET", f"{job._path}/fields") for job in jobs)
+    assert len(json.dumps(first)) < 10_000 and first["files"] == second["files"]

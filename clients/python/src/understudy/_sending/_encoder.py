@@ -10,7 +10,6 @@ import importlib.resources
 import inspect
 import json
 import pickle
-import sys
 import warnings
 import zlib
 from collections.abc import Sequence
@@ -86,6 +85,9 @@ class Encoder:
 
         self._definitions = function.definitions.copy()
         self._parts = parts = Parts(function.sender, function.parts, is_stable=True)
+        if self.encoding >= Encoding.V0_7:
+            self._source = function.named.source.copy()
+            parts.files.update(function.named.parts.files)
         self._cloudpickle = self._take(envelope.cloudpickle, parts) or parts.add(cloudpickle_archive(), 0)
         if self.encoding >= Encoding.V0_7:
             self._cloudpickle = _as_text(self._cloudpickle)
@@ -136,6 +138,7 @@ class Encoder:
         }
         if self.encoding >= Encoding.V0_7:
             del call["cloudpickle"]
+            call["named"] = function.named.pickled
         # A restarted script gets its jobs back although it has written into its package.
         if own.other_files and not function.has_key:
             call["other_files"] = parts.add(pickle.dumps(own.other_files, PROTOCOL), function.inline_bytes)
@@ -244,17 +247,24 @@ class Encoder:
         """The text, the name of the function, and the arguments; or why they would not mean the same."""
         if why := self.function.no_source or self._source.difference:
             return why
-        first = (None if self.function.name else self.function.callable, self.function.args, self.function.keywords)
+        function = self.function
         try:
-            args = parts.pickled(
-                (first, calls), functools.partial(NamingPickler, self._add_used, not self.function.is_cached)
-            )
+            if self.encoding >= Encoding.V0_7:
+                args = parts.pickled(calls, self._new_naming_pickler)
+            else:
+                args = parts.pickled((function.without_definition(), calls), self._new_naming_pickler)
         except UnderstudyError:
             raise
         except Exception as error:
             return str(error)
         text = parts.add(self._source.text().encode(), self.function.inline_bytes)
         return self._source.difference or (text, self.function.name, args)
+
+    def _new_naming_pickler(self, *args: Any, **keywords: Any) -> NamingPickler:
+        pickler = NamingPickler(self._source.add_used, not self.function.is_cached, *args, **keywords)
+        if self.encoding >= Encoding.V0_7:
+            pickler.memo = self.function.named.pickler.memo
+        return pickler
 
     def _is_portable(self, item: object) -> bool:
         """Whether both forms pickle this object alike."""
@@ -266,13 +276,7 @@ class Encoder:
         if writable_map_of(item) is not None:
             said = "this function travels as source text alone, so what it writes to a numpy.memmap is lost"
             warnings.warn(said, RuntimeWarning, stacklevel=2)
-        self._add_used(item)
-
-    def _add_used(self, item: Any) -> None:
-        if (inspect.isclass(item) or inspect.isfunction(item)) and self._source.owns(item):
-            outer, _, rest = item.__qualname__.partition(".")
-            is_member = rest and "<locals>" not in rest
-            self._source.add_definition(getattr(sys.modules[self.function.module], outer) if is_member else item)
+        self._source.add_used(item)
 
 
 def _uses_client(code: OwnCode) -> bool:

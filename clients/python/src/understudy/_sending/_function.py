@@ -16,12 +16,12 @@ from .._files import Sender
 from ._capture import Capture
 from ._module_top import top_to_run
 from ._modules import is_used_by_others
-from ._parts import Parts
+from ._parts import NamingPickler, Parts
 from ._pickles import PROTOCOL, RESULT_FILE
 from ._source import Source, is_installed
 
 if TYPE_CHECKING:
-    from .._worker._messages import SharedFields
+    from .._worker._messages import Pickled, SharedFields
     from ._live import LivePickler
 
 
@@ -96,6 +96,12 @@ class Function:
         }
         self.shared = self.parts.add(pickle.dumps(shared, PROTOCOL), inline_bytes)
         self.is_live = True
+        if not is_before_0_6:
+            self.named = NamedCallable(self)
+
+    def without_definition(self) -> tuple[object, ...]:
+        """The callable, unless the source text defines it, with its first arguments and its keywords."""
+        return None if self.name else self.callable, self.args, self.keywords
 
     def _new_pickler(self, *args: Any, **keywords: Any) -> LivePickler:
         from ._live import LivePickler
@@ -117,6 +123,28 @@ class Function:
     def _check_source(self, why_not_live: str) -> None:
         if why := self.no_source or self.source.difference:
             raise TypeError(f"the function cannot be sent: {why_not_live}, and {why}") from None
+
+
+class NamedCallable:
+    """The callable for a node with another Python, stored once for all jobs. Its pickle names classes of the source."""
+
+    def __init__(self, function: Function) -> None:
+        self.source = function.source.copy()
+        self.parts = Parts(function.sender, function.parts, is_stable=True)
+        self.pickled: Pickled = (b"", [])
+        self._opens_maps = not function.is_cached
+        if function.no_source or self.source.difference:
+            return
+        try:
+            self.pickled = self.parts.pickled(function.without_definition(), self._new_pickler, function.inline_bytes)
+        except UnderstudyError:
+            raise
+        except Exception as error:
+            self.source.difference = str(error) or repr(error)
+
+    def _new_pickler(self, *args: Any, **keywords: Any) -> NamingPickler:
+        self.pickler = NamingPickler(self.source.add_used, self._opens_maps, *args, **keywords)
+        return self.pickler
 
 
 def _has_placeholder(function: functools.partial[Any]) -> bool:

@@ -57,6 +57,13 @@ class Source:
         """Whether this is a function or class that was written in the module."""
         return callable(value) and hasattr(value, "__qualname__") and getattr(value, "__module__", None) == self.module
 
+    def add_used(self, item: Any) -> None:
+        """Adds the definition that an object in a pickle stands for."""
+        if (inspect.isclass(item) or inspect.isfunction(item)) and self.owns(item):
+            outer, _, rest = item.__qualname__.partition(".")
+            is_member = rest and "<locals>" not in rest
+            self.add_definition(getattr(sys.modules[self.module], outer) if is_member else item)
+
     def add_definition(self, value: Any) -> str:
         """Adds a function or class of the module, and returns its name."""
         inner = inspect.unwrap(value)

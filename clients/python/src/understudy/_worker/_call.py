@@ -279,9 +279,10 @@ class Call:
             print(f"understudy: {self.source_note}", file=sys.stderr)
         linecache.cache["<function>"] = (0, None, text.splitlines(True), "<function>")
         exec(compile(text, "<function>", "exec"), self.main)
-        reader = SourceUnpickler(io.BytesIO(read(args)), buffers=map(buffer_of, buffers))
+        named, named_buffers = call["named"]
+        reader = SourceUnpickler(io.BytesIO(read(named) + read(args)), buffers=map(buffer_of, named_buffers + buffers))
         reader.renamed = {shared["module"]: "__main__", "pathlib._local": "pathlib"}
-        first, calls = reader.load()
+        first, calls = reader.load(), reader.load()
         return (self.main[name] if name else first[0], *first[1:]), calls
 
     def pickled(self, value: Any, base: Any = pickle.Pickler) -> bytes:

@@ -71,6 +71,8 @@ if TYPE_CHECKING:
         lines: dict[str, dict[int, str]]
         #: For another Python: the text, the function's name, and the arguments. Or why there are none.
         source: tuple[Part, str, Pickled] | str
+        #: What those arguments continue: the callable, its first arguments and its keywords.
+        named: Pickled
         is_chunk: bool
         keeps_going: bool
         #: Sizes and checksums of the data in the user's packages.
