@@ -9,24 +9,20 @@ The folders are:
 """
 
 # Each call would pay for the objects of pathlib.
-# ruff: noqa: PTH101, PTH102, PTH103, PTH104, PTH106, PTH108, PTH109, PTH110, PTH112
-# ruff: noqa: PTH113, PTH114, PTH115, PTH117, PTH120, PTH121, PTH123, PTH208
+# ruff: noqa: PTH103, PTH109, PTH110
+# ruff: noqa: PTH114, PTH115, PTH117, PTH121, PTH123, PTH208
 
 from __future__ import annotations
 
 import contextlib
-import filecmp
 import json
 import os
 import re
-import shutil
-import stat
-import sys
-import time
 import zlib
 from typing import Any
 
 from ._call import Call
+from ._folder import CallFolder, folders_above, identity_of, is_folder, is_storable, remove, stamp_of
 from ._imports import import_effects
 from ._messages import report
 
@@ -36,14 +32,10 @@ ASIDE = ".understudy-results"
 ISOLATED_FOLDER = "/understudy/work"
 #: There it begins with device and inode of the job's own `/tmp`, which a shared folder of the node may cover.
 TEMPORARY_VARIABLE = "_UNDERSTUDY_TEMPORARY"
-#: Stays from call to call, because modules remember what they have put below `HOME`.
-CACHE = ".cache"
 #: The largest list of result files that is printed. The recorded output has room for it beside the other reports.
 PRINTED_LIST_BYTES = 32 << 10
 #: So many names of discarded files are reported.
 DISCARDED_NAMES = 20
-#: The clock that gives files their times makes a step in this time.
-CLOCK_STEP_NS = 20_000_000
 
 
 class OutputError(Exception):
@@ -166,167 +158,6 @@ class Chunk(Call):
             open(self.result_file, "ab").close()
             report("files", listed)
         return super().pickled_values(values, failures)
-
-
-class CallFolder:
-    """One path serves all calls, because modules remember it."""
-
-    def __init__(self, top: str) -> None:
-        self.top, self.own, self.start = top, f"{top}/.understudy-call", f"{top}/.understudy-start"
-        #: Of the folder and all in it, as the call has got them.
-        self.stamps: dict[str, object] = {}
-        #: That of the folder, if it is empty at the start of a call.
-        self.empty_stamp: object = ()
-        #: The results in the job's folder that are no folders.
-        self.leaves: set[str] = set()
-        #: The names that the job has begun with.
-        self.inputs: set[str] = set()
-
-    def enter(self) -> None:
-        """Moves the inputs, and all that points to them."""
-        names = os.listdir(self.top)
-        self.inputs = set(names)
-        os.mkdir(self.own, 0o700)
-        for name in names:
-            path = f"{self.top}/{name}"
-            if name.startswith(".understudy-"):
-                os.environ["_UNDERSTUDY_SHARED"] = f"{name}={path}\n{os.environ.get('_UNDERSTUDY_SHARED', '')}"
-            elif is_folder(path):
-                # Only a writable folder can be moved.
-                mode = os.lstat(path).st_mode
-                os.chmod(path, 0o700)
-                os.rename(path, f"{self.own}/{name}")
-                os.chmod(f"{self.own}/{name}", mode)
-            else:
-                os.rename(path, f"{self.own}/{name}")
-        old_values = (self.top, os.environ.get("UNDERSTUDY_DIR", self.top))
-        for name in ("HOME", "PWD", "UNDERSTUDY_DIR"):
-            if os.environ.get(name) in old_values:
-                os.environ[name] = self.own
-        for index, path in enumerate(sys.path):
-            if f"{path}/".startswith(f"{self.top}/"):
-                sys.path[index] = self.own + path[len(self.top) :]
-        os.chdir(self.own)
-
-    def save_start(self) -> None:
-        mirror(self.own, self.start, {})
-        self.renew_stamps()
-
-    def reset(self) -> None:
-        """Copies only what a call has changed."""
-        if any(stamp_of(path) != before for path, before in self.stamps.items()):
-            mirror(self.start, self.own, self.stamps, kept=CACHE)
-            self.renew_stamps()
-
-    def renew_stamps(self) -> None:
-        self.stamps = {}
-        self.add_stamps(self.own)
-        self.empty_stamp = self.stamps[self.own] if len(self.stamps) == 1 else ()
-
-    def add_stamps(self, path: str) -> None:
-        found = os.lstat(path)
-        # A write in the same step of the clock would not show.
-        if abs(time.time_ns() - found.st_mtime_ns) < CLOCK_STEP_NS:
-            os.utime(path, ns=(found.st_atime_ns, found.st_mtime_ns - 2 * CLOCK_STEP_NS), follow_symlinks=False)
-        self.stamps[path] = stamp_of(path)
-        if stat.S_ISDIR(found.st_mode):
-            for name in os.listdir(path):
-                if (path, name) != (self.own, CACHE):
-                    self.add_stamps(f"{path}/{name}")
-
-    def keep(self, path: str, aside: str, is_aside: bool) -> list[Any]:
-        """Moves a result to the job's folder. Returns path, mode, time, link target and place of each entry."""
-        source, flat = f"{self.own}/{path}", f"{self.top}/{path}"
-        found = os.lstat(source)
-        if not is_storable(source):
-            return []
-        target = os.readlink(source) if stat.S_ISLNK(found.st_mode) else ""
-        if not target and not os.access(source, os.R_OK):
-            raise PermissionError(f"{path} is not readable")
-        is_aside = is_aside or not self.leaves.isdisjoint(folders_above(path))
-        is_aside = is_aside or (os.path.lexists(flat) and not is_alike(source, flat))
-        entries = [(path, found.st_mode, found.st_mtime_ns, target, aside if is_aside else "")]
-        place = f"{self.top}/{aside}/{path}" if is_aside else flat
-        if stat.S_ISDIR(found.st_mode):
-            os.makedirs(place, exist_ok=True)
-            os.chmod(source, 0o700)
-            for name in sorted(os.listdir(source)):
-                entries += self.keep(f"{path}/{name}", aside, is_aside)
-        elif not os.path.lexists(place):
-            os.makedirs(os.path.dirname(place), exist_ok=True)
-            os.chmod(os.path.dirname(source), 0o700)
-            os.rename(source, place)
-            if not is_aside:
-                self.leaves.add(path)
-        return entries
-
-    def close(self) -> None:
-        os.chdir(self.top)
-        remove(self.own)
-        remove(self.start)
-
-
-def stamp_of(path: str) -> object:
-    """Differs after a change of a file, or of the names in a folder."""
-    try:
-        found = os.lstat(path)
-    except OSError:
-        return None
-    return found.st_ino, found.st_mode, found.st_size, found.st_mtime_ns, found.st_ctime_ns
-
-
-def identity_of(path: str) -> str:
-    found = os.lstat(path)
-    return f"{found.st_dev}:{found.st_ino}"
-
-
-def is_folder(path: str) -> bool:
-    return os.path.isdir(path) and not os.path.islink(path)
-
-
-def is_storable(path: str) -> bool:
-    return os.path.islink(path) or os.path.isfile(path) or os.path.isdir(path)
-
-
-def is_alike(one: str, other: str) -> bool:
-    """Whether both are folders, or files or links with the same content."""
-    if os.path.islink(one) or os.path.islink(other):
-        return os.path.islink(one) and os.path.islink(other) and os.readlink(one) == os.readlink(other)
-    if os.path.isdir(one):
-        return os.path.isdir(other)
-    # It remembers answers by name, size and time.
-    filecmp.clear_cache()
-    return filecmp.cmp(one, other, shallow=False)
-
-
-def folders_above(path: str) -> list[str]:
-    return [path[:index] for index, character in enumerate(path) if character == "/"]
-
-
-def remove(path: str) -> None:
-    if is_folder(path):
-        os.chmod(path, 0o700)
-        for name in os.listdir(path):
-            remove(f"{path}/{name}")
-        os.rmdir(path)
-    elif os.path.lexists(path):
-        os.unlink(path)
-
-
-def mirror(source: str, target: str, stamps: dict[str, object], kept: str = "") -> None:
-    """Makes `target` what `source` is, or removes it. A file that still has its stamp stays, and so does `kept`."""
-    if is_folder(source):
-        if not is_folder(target):
-            remove(target)
-            os.mkdir(target)
-        os.chmod(target, 0o700)
-        for name in {*os.listdir(source), *os.listdir(target)} - {kept}:
-            mirror(f"{source}/{name}", f"{target}/{name}", stamps)
-        shutil.copystat(source, target)
-    elif target not in stamps or stamp_of(target) != stamps[target]:
-        remove(target)
-        if is_storable(source):
-            shutil.copy2(source, target, follow_symlinks=False)
 
 
 def find_outputs(folder: str, outputs: list[Any]) -> tuple[list[str], str]:
