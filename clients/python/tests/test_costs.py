@@ -5,6 +5,8 @@
 
 import importlib.util
 import json
+import mmap
+import os
 import sys
 from pathlib import Path
 
@@ -13,6 +15,7 @@ from test_runner import imported, own_folder, url, write  # noqa: F401
 
 from understudy import Cluster
 from understudy._sending._environment import may_set_variables
+from understudy._worker import _folder
 
 READS = [
     "os.environ.get('A', f())",
@@ -82,3 +85,42 @@ def test_the_callable_of_a_batch_is_stored_once(url, monkeypatch, magic):
     assert jobs.results() == [(50_000, False), (50_000, True)]
     first, second = (cluster._nodes.json("GET", f"{job._path}/fields") for job in jobs)
     assert len(json.dumps(first)) < 10_000 and first["files"] == second["files"]
+
+
+@pytest.fixture
+def call_folder(tmp_path):
+    """With 100 inputs, before the first of 100 calls."""
+    folder = _folder.CallFolder(str(tmp_path))
+    for number in range(100):
+        write(f"{folder.own}/data/inner/{number}", "x")
+    folder.save_start(100)
+    os.chdir(folder.own)
+    yield folder
+    folder.close()
+
+
+@pytest.mark.parametrize("line", ["cat data/inner/7", "cp data/inner/7 result"])
+def test_a_call_of_a_chunk_does_not_pay_for_the_inputs_that_it_leaves_alone(call_folder, monkeypatch, line):
+    looks, lstat = [], os.lstat
+    monkeypatch.setattr(os, "lstat", lambda path: looks.append(path) or lstat(path))
+    os.system(line)
+    call_folder.reset(call_folder.changed_paths())
+    assert 0 < len(looks) < 20 and list(Path().iterdir()) == [Path("data")]
+
+
+@pytest.mark.parametrize("is_watched", [True, False])
+def test_each_change_of_an_input_is_undone(call_folder, is_watched):
+    def after_reset():
+        call_folder.reset(call_folder.changed_paths())
+        os.chdir(call_folder.own)
+        return {path: (path.stat().st_mode, path.is_file() and path.read_text()) for path in Path().rglob("*")}
+
+    if not is_watched:
+        call_folder.watch.close()
+    start = after_reset()
+    for line in ["rm -r data", "mv data/inner other", 'mv "$PWD" ../moved', "touch data/new", "chmod 0 data/inner/1"]:
+        for change in (line, "echo y >data/inner/7"):
+            assert os.system(change) == 0 and after_reset() == start, line
+    with Path("data/inner/7").open("r+b") as file, mmap.mmap(file.fileno(), 0) as content:
+        content[0] = 0
+        assert after_reset() == start

@@ -22,7 +22,7 @@ import zlib
 from typing import Any
 
 from ._call import Call
-from ._folder import CallFolder, folders_above, identity_of, is_folder, is_storable, remove, stamp_of
+from ._folder import CallFolder, folders_above, identity_of, is_folder, is_storable, remove
 from ._imports import import_effects
 from ._messages import report
 
@@ -72,7 +72,7 @@ class Chunk(Call):
         self.first_folder = os.getcwd()
         self.temporary_names = set(os.listdir("/tmp")) if self.has_own_tmp else None
         if self.folder and len(calls) > 1:
-            self.folder.save_start()
+            self.folder.save_start(len(calls))
         # A function may import a module itself.
         import_effects.watch(self.emptied_folders())
         return (self.call_alone, *arguments), calls
@@ -111,10 +111,10 @@ class Chunk(Call):
     def clean_up(self) -> None:
         if not self.folder:
             os.chdir(self.first_folder)
-        # Most calls use no files. They pay for one system call, which also shows that they have stayed in the folder.
-        elif stamp_of(".") != self.folder.empty_stamp:
-            self.note_discarded()
-            self.folder.reset()
+        elif not self.folder.is_still_empty():
+            if changed := self.folder.changed_paths():
+                self.note_discarded()
+                self.folder.reset(changed)
             os.chdir(self.first_folder)
         if self.temporary_names is not None:
             # Folders of the node may be mounted below the earlier names.

@@ -12,10 +12,15 @@ import shutil
 import stat
 import sys
 import time
+from collections.abc import Collection
 from typing import Any
+
+from ._watch import Watch
 
 #: Stays from call to call, because modules remember what they have put below `HOME`.
 CACHE = ".cache"
+#: To compare so many stamps takes less time than to set up inotify.
+COMPARED_STAMPS = 5_000
 #: The clock that gives files their times makes a step in this time.
 CLOCK_STEP_NS = 20_000_000
 
@@ -26,9 +31,8 @@ class CallFolder:
     def __init__(self, top: str) -> None:
         self.top, self.own, self.start = top, f"{top}/.understudy-call", f"{top}/.understudy-start"
         #: Of the folder and all in it, as the call has got them.
-        self.stamps: dict[str, object] = {}
-        #: That of the folder, if it is empty at the start of a call.
-        self.empty_stamp: object = ()
+        self.stamps: dict[str, tuple[int, ...]] = {}
+        self.watch = Watch()
         #: The results in the job's folder that are no folders.
         self.leaves: set[str] = set()
         #: The names that the job has begun with.
@@ -60,31 +64,45 @@ class CallFolder:
                 sys.path[index] = self.own + path[len(self.top) :]
         os.chdir(self.own)
 
-    def save_start(self) -> None:
+    def save_start(self, calls: int) -> None:
         mirror(self.own, self.start, {})
-        self.renew_stamps()
+        self.add_stamps(self.own, {CACHE})
+        if len(self.stamps) > 1 and len(self.stamps) * calls > COMPARED_STAMPS:
+            self.watch.start()
+            for path in filter(is_folder, self.stamps):
+                self.watch.add(path)
 
-    def reset(self) -> None:
-        """Copies only what a call has changed."""
-        if any(stamp_of(path) != before for path, before in self.stamps.items()):
-            mirror(self.start, self.own, self.stamps, kept=CACHE)
-            self.renew_stamps()
+    def changed_paths(self) -> list[str]:
+        """Of those that a call begins with."""
+        touched = self.watch.touched()
+        paths = self.stamps if touched is None else touched
+        return [path for path in paths if path in self.stamps and stamp_of(path) != self.stamps[path]]
 
-    def renew_stamps(self) -> None:
-        self.stamps = {}
-        self.add_stamps(self.own)
-        self.empty_stamp = self.stamps[self.own] if len(self.stamps) == 1 else ()
+    def reset(self, changed: list[str]) -> None:
+        """Looks only into the inputs that have one of these paths, and copies only what a call has changed."""
+        kept = {CACHE}
+        now, before = stamp_of(self.own), self.stamps[self.own]
+        # With another inode, the call has replaced the whole folder.
+        if now[:1] == before[:1]:
+            kept |= set(os.listdir(self.start)) - {path[len(self.own) + 1 :].partition("/")[0] for path in changed}
+        mirror(self.start, self.own, self.stamps, kept)
+        self.add_stamps(self.own, kept)
 
-    def add_stamps(self, path: str) -> None:
+    def add_stamps(self, path: str, kept: Collection[str] = ()) -> None:
         found = os.lstat(path)
         # A write in the same step of the clock would not show.
         if abs(time.time_ns() - found.st_mtime_ns) < CLOCK_STEP_NS:
             os.utime(path, ns=(found.st_atime_ns, found.st_mtime_ns - 2 * CLOCK_STEP_NS), follow_symlinks=False)
         self.stamps[path] = stamp_of(path)
         if stat.S_ISDIR(found.st_mode):
+            self.watch.add(path)
             for name in os.listdir(path):
-                if (path, name) != (self.own, CACHE):
+                if name not in kept:
                     self.add_stamps(f"{path}/{name}")
+
+    def is_still_empty(self) -> bool:
+        """Most calls use no files. They pay for one system call, which also shows that they have stayed here."""
+        return len(self.stamps) == 1 and stamp_of(".") == self.stamps[self.own]
 
     def keep(self, path: str, aside: str, is_aside: bool) -> list[Any]:
         """Moves a result to the job's folder. Returns path, mode, time, link target and place of each entry."""
@@ -113,17 +131,18 @@ class CallFolder:
         return entries
 
     def close(self) -> None:
+        self.watch.close()
         os.chdir(self.top)
         remove(self.own)
         remove(self.start)
 
 
-def stamp_of(path: str) -> object:
+def stamp_of(path: str) -> tuple[int, ...]:
     """Differs after a change of a file, or of the names in a folder."""
     try:
         found = os.lstat(path)
     except OSError:
-        return None
+        return ()
     return found.st_ino, found.st_mode, found.st_size, found.st_mtime_ns, found.st_ctime_ns
 
 
@@ -165,14 +184,14 @@ def remove(path: str) -> None:
         os.unlink(path)
 
 
-def mirror(source: str, target: str, stamps: dict[str, object], kept: str = "") -> None:
+def mirror(source: str, target: str, stamps: dict[str, tuple[int, ...]], kept: Collection[str] = ()) -> None:
     """Makes `target` what `source` is, or removes it. A file that still has its stamp stays, and so does `kept`."""
     if is_folder(source):
         if not is_folder(target):
             remove(target)
             os.mkdir(target)
         os.chmod(target, 0o700)
-        for name in {*os.listdir(source), *os.listdir(target)} - {kept}:
+        for name in {*os.listdir(source), *os.listdir(target)}.difference(kept):
             mirror(f"{source}/{name}", f"{target}/{name}", stamps)
         shutil.copystat(source, target)
     elif target not in stamps or stamp_of(target) != stamps[target]:
