@@ -9,8 +9,7 @@ The folders are:
 """
 
 # Each call would pay for the objects of pathlib.
-# ruff: noqa: PTH103, PTH109, PTH110
-# ruff: noqa: PTH114, PTH115, PTH117, PTH121, PTH123, PTH208
+# ruff: noqa: PTH100, PTH103, PTH109, PTH110, PTH114, PTH115, PTH117, PTH119, PTH120, PTH121, PTH123, PTH208
 
 from __future__ import annotations
 
@@ -22,6 +21,7 @@ import zlib
 from typing import Any
 
 from ._call import Call
+from ._exceptions import missing_file
 from ._folder import CallFolder, folders_above, identity_of, is_folder, is_storable, remove
 from ._imports import import_effects
 from ._messages import report
@@ -57,6 +57,8 @@ class Chunk(Call):
         #: The names in the folder that are inputs or results of the last call. `None` if that has failed.
         self.expected_names: set[str] | None = None
         self.discarded: set[str] = set()
+        #: By the id of an exception, the removed file that has caused it.
+        self.missed: dict[int, str] = {}
         pid = os.getpid()
         try:
             super().run()
@@ -91,7 +93,8 @@ class Chunk(Call):
             value = self.function(*args, **keywords)
             if hasattr(value, "__await__"):
                 value = __import__("asyncio").run(value)
-        except Exception:
+        except Exception as error:
+            self.note_missed(error)
             self.keep_results(has_succeeded=False)
             raise
         if self.outputs:
@@ -99,6 +102,25 @@ class Chunk(Call):
         elif self.folder:
             self.expected_names = self.folder.inputs
         return value
+
+    def note_missed(self, error: Exception) -> None:
+        if not self.folder or not self.folder.removed:
+            return
+        if name := missing_file(super().traceback_of(error)):
+            with contextlib.suppress(OSError):
+                path = os.path.abspath(name)
+                # A call may have wanted to write into a folder that is gone.
+                while not os.path.exists(os.path.dirname(path)):
+                    path = os.path.dirname(path)
+                if path in self.folder.removed:
+                    self.missed[id(error)] = os.path.basename(path)
+
+    def traceback_of(self, error: Exception) -> str:
+        text = super().traceback_of(error)
+        if name := self.missed.get(id(error)):
+            said = f'"{name}" was made by an earlier call of this chunk, and removed between the calls'
+            text += f"understudy: {said}; with chunksize=1 and without reuse, each call has its own process\n"
+        return text
 
     def note_discarded(self) -> None:
         """By the rules of a node for a job."""
@@ -121,6 +143,8 @@ class Chunk(Call):
             for name in set(os.listdir("/tmp")) - self.temporary_names:
                 # `multiprocessing` makes its folder once in a process.
                 if not name.startswith("pymp-"):
+                    if self.folder:
+                        self.folder.note_removed(f"/tmp/{name}")
                     remove(f"/tmp/{name}")
         if import_effects.files or import_effects.folder:
             import_effects.restore_files()
@@ -132,6 +156,7 @@ class Chunk(Call):
         aside = f"{ASIDE}/{len(self.kept):04}"
         paths, error = find_outputs(self.folder.own, self.outputs)
         for path in paths:
+            self.folder.note_removed(f"{self.folder.own}/{path}")
             try:
                 self.kept[-1].append(self.folder.keep(path, aside, is_aside=bool(error) or not has_succeeded))
             except OSError as cause:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import copyreg
 import json
+import re
 from types import GetSetDescriptorType, MemberDescriptorType
 from typing import Any
 
@@ -42,3 +43,13 @@ def own_values(error: Exception) -> dict[str, Any]:
                     if value is not None or kind.__module__ != "builtins":
                         values[name] = value
     return {**values, **vars(error), ARGUMENTS: error.args}
+
+
+def missing_file(traceback: str) -> str:
+    """The path in the last `FileNotFoundError`, as Python or NumPy word it. Of a script there is only this text."""
+    messages = re.findall(r"^FileNotFoundError: (.*)", traceback, re.MULTILINE)
+    message: str = messages[-1] if messages else ""
+    if message.endswith(" not found."):
+        return message.rpartition(" not found.")[0]
+    quoted = re.search(r"""(['"])(.+?)\1""", message)
+    return quoted[2] if quoted else ""

@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import filecmp
 import os
 import shutil
@@ -21,6 +22,8 @@ from ._watch import Watch
 CACHE = ".cache"
 #: To compare so many stamps takes less time than to set up inotify.
 COMPARED_STAMPS = 5_000
+#: So many removed paths are remembered. What a module prepares once is among the first.
+REMOVED_PATHS = 1_000
 #: The clock that gives files their times makes a step in this time.
 CLOCK_STEP_NS = 20_000_000
 
@@ -33,6 +36,8 @@ class CallFolder:
         #: Of the folder and all in it, as the call has got them.
         self.stamps: dict[str, tuple[int, ...]] = {}
         self.watch = Watch()
+        #: What earlier calls have made, and later ones do not find.
+        self.removed: set[str] = set()
         #: The results in the job's folder that are no folders.
         self.leaves: set[str] = set()
         #: The names that the job has begun with.
@@ -85,8 +90,19 @@ class CallFolder:
         # With another inode, the call has replaced the whole folder.
         if now[:1] == before[:1]:
             kept |= set(os.listdir(self.start)) - {path[len(self.own) + 1 :].partition("/")[0] for path in changed}
+        for folder in filter(is_folder, changed):
+            with contextlib.suppress(OSError):
+                for name in set(os.listdir(folder)) - {CACHE}:
+                    self.note_removed(f"{folder}/{name}")
         mirror(self.start, self.own, self.stamps, kept)
         self.add_stamps(self.own, kept)
+
+    def note_removed(self, path: str) -> None:
+        if path not in self.stamps and len(self.removed) < REMOVED_PATHS:
+            self.removed.add(path)
+            with contextlib.suppress(OSError):
+                for name in os.listdir(path) if is_folder(path) else ():
+                    self.note_removed(f"{path}/{name}")
 
     def add_stamps(self, path: str, kept: Collection[str] = ()) -> None:
         found = os.lstat(path)
