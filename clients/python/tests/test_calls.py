@@ -233,3 +233,13 @@ def test_an_excluded_file_is_kept_when_its_folder_returns(plain):
     with pytest.warns(ClusterWarning, match="was excluded"):
         job.save()
     assert (Path("app/notes.local").read_text(), Path("app/notes").read_text()) == ("mine", "new\n")
+
+
+def test_a_job_that_misses_a_file_of_the_caller_is_told_how_to_send_it(plain, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("größe 1").write_text("1")
+    Path("read.py").write_text("import sys\nopen(sys.argv[1])")
+    for program in (open, np.loadtxt, Path("read.py")):
+        here, nowhere = plain.batch(program, ["größe 1", "other"])
+        assert str(here.exception()).endswith('send it with files=["größe 1"]')
+        assert "files=" not in str(nowhere.exception())

@@ -97,6 +97,8 @@ class Submission:
             fields.update(sender.files(fields["files"], Exclusions(patterns), outputs, self.warner))
             # The command line ignores only blanks and carriage returns at the end of a pattern.
             self._exclude = [pattern.rstrip("\n") for pattern in patterns]
+        if "workdir" not in fields and group.library != "dask":
+            self.feedback.inputs = list(fields.get("files", ()))
         if "stdin" in fields:
             fields.update(sender.stdin(fields.pop("stdin")))
         self.shared = fields

@@ -8,13 +8,17 @@ import functools
 import json
 import logging
 import math
+import os
 import re
 import shlex
 import threading
 from collections.abc import Iterable, Iterator, Mapping
+from pathlib import PurePath
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from .._files import leaves
 from .._warnings import Warner
+from .._worker._exceptions import missing_file
 from ._echo import Echo, Show, check_show
 from ._reports import Report
 
@@ -143,6 +147,8 @@ class Feedback:
         self._has_packages = has_packages
         #: Whether the packages are those of this program.
         self.has_same_packages = False
+        #: The names in `files`. `None` if the jobs can have none, or are those of another program.
+        self.inputs: list[str] | None = None
         #: The batches that have the jobs, and whether they were cancelled. Their futures learn that later.
         self.batch_ids: list[str] = []
         self.is_cancelled = False
@@ -178,6 +184,16 @@ class Feedback:
         if self._has_packages:
             return f"understudy: the job's packages lack the module {module}; add its package to packages=[…]"
         return f"understudy: the node lacks the module {module}; {SAME_PACKAGES} or packages=[…] installs it for jobs"
+
+    def advice_for_file(self, traceback: str) -> str:
+        path = missing_file(traceback)
+        if self.inputs is None or not os.path.exists(path) or "removed between the calls" in traceback:  # noqa: PTH110
+            return ""
+        if any(PurePath(path).is_relative_to(name) for name in self.inputs):
+            return ""
+        quoted = json.dumps(_shown(path), ensure_ascii=False)
+        advice = f"understudy: {quoted} exists here, but the job does not have it; send it with files=[{quoted}]"
+        return f'{advice}, and open it as "{_shown(PurePath(path).name)}"' if leaves(PurePath(path)) else advice
 
     def advice_for_limit(self, report: Report, reason: str) -> str:
         module = _shown(report.text("top-began"))
