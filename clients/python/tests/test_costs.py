@@ -14,6 +14,7 @@ import pytest
 from test_runner import imported, own_folder, url, write  # noqa: F401
 
 from understudy import Cluster
+from understudy._receiving import _feedback
 from understudy._sending._environment import may_set_variables
 from understudy._worker import _folder
 
@@ -124,3 +125,12 @@ def test_each_change_of_an_input_is_undone(call_folder, is_watched):
     with Path("data/inner/7").open("r+b") as file, mmap.mmap(file.fileno(), 0) as content:
         content[0] = 0
         assert after_reset() == start
+
+
+def test_jobs_that_mostly_import_get_one_hint(url, monkeypatch, caplog):
+    monkeypatch.setattr(_feedback, "SLOW_IMPORTS_JOBS", 1)
+    monkeypatch.setattr(_feedback, "SLOW_IMPORTS_MS", 0)
+    module = imported("slow", "import time\ntime.sleep(0.3)\ndef same(item): return item")
+    for reuse, hints in [(True, 0), (False, 1)]:
+        list(Cluster(url, reuse=reuse).map(module.same, range(3)))
+        assert caplog.text.count("reuse=True") == hints

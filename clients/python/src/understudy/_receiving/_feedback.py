@@ -34,6 +34,9 @@ NAMED_PACKAGES = 5
 NAME_CHARACTERS = 200
 #: Folders that tools fill in `HOME`. A test compares them with the list of the nodes.
 CACHES = ("go", "nltk_data", "node_modules", "scikit_learn_data", "snap")
+#: A `Cluster` gets one hint when so many jobs in a row have mostly imported modules, for so long together.
+SLOW_IMPORTS_JOBS = 10
+SLOW_IMPORTS_MS = 10_000
 #: A top that has taken less is not named as a cause of a failure.
 LARGE_TOP_MIB = 50
 SAME_PACKAGES = 'Cluster(packages="same")'
@@ -70,6 +73,25 @@ class Caller:
         self.lock = threading.Lock()
         #: The warnings that wait until a result is taken.
         self.pending: dict[tuple[Group, str, str], Finding] = {}
+        #: The times of the last jobs. `None` after the hint.
+        self._slow_imports_ms: list[int] | None = []
+
+    def note_imports(self, reported_ms: str) -> None:
+        """A job reports their time only if they have dominated it."""
+        with self.lock:
+            times = self._slow_imports_ms
+            if times is None:
+                return
+            if not reported_ms.isdecimal():
+                times.clear()
+                return
+            times.append(int(reported_ms))
+            if len(times) < SLOW_IMPORTS_JOBS or sum(times) < SLOW_IMPORTS_MS:
+                return
+            self._slow_imports_ms = None
+        said = "each job takes %d ms to import its modules, which is longer than its calls"
+        advice = "Cluster(reuse=True) imports them once for many jobs"
+        logging.getLogger("understudy").warning(f"{said}; {advice}", sum(times) / len(times))
 
     def warn_of_pending(self, only: Group | None = None) -> None:
         """Nobody may take the result of a function that only writes files."""
@@ -160,6 +182,7 @@ class Feedback:
         self.group.echo.stdout(job, report, bool(info["result"].get("truncated")))
         if info["state"] == "succeeded":
             self.show_stderr(job, info, report, [])
+            self.group.caller.note_imports(report.text("slow-imports"))
         node = f"the node {_shown(info['attempts'][-1]['node'])}" if info.get("attempts") else "its node"
         left_behind = [*info["result"].get("left_behind", ()), *report.values("files-discarded")]
         unused = report.values("files-unused")

@@ -17,6 +17,7 @@ import pickle
 import pkgutil
 import reprlib
 import sys
+import time
 import traceback
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
@@ -42,6 +43,8 @@ PRINTED_BYTES = 128 << 10
 PRINTED_PARTIAL_BYTES = 16 << 10
 #: Room for the name of an attribute and its place in the pickle.
 ATTRIBUTE_BYTES = 32
+#: Imports are reported if they take longer than this, and than the rest of the job.
+SLOW_IMPORTS_S = 0.1
 #: So many names in the job's folder are examined for whether the call has used them.
 UNUSED_NAMES = 50
 
@@ -83,6 +86,8 @@ class Call:
         self.stand_ins: list[str] = []
         self.imported_before: list[str] = []
         self.has_reported_versions = False
+        #: When the function was there with its modules.
+        self.loaded_at = 0.0
         self.taken_classes: list[tuple[Any, dict[str, Any]]] = []
         top: TopFields | None = main.get("_understudy_top")
         if top:
@@ -115,7 +120,9 @@ class Call:
         values: list[Any] = []
         failures: dict[int, Exception] = {}
         try:
+            began, modules = time.monotonic(), len(sys.modules)
             (function, first_args, keywords), calls = self.load()
+            imports_s = self.loaded_at - began if len(sys.modules) > modules else 0
             for index, args in enumerate(calls):
                 try:
                     value = function(*first_args, *args, **keywords)
@@ -128,6 +135,11 @@ class Call:
             check_map_copies()
             data = self.pickled_values(values, failures)
             if not failures:
+                if (
+                    imports_s > max(SLOW_IMPORTS_S, time.monotonic() - self.loaded_at)
+                    and REUSE_VARIABLE not in os.environ
+                ):
+                    report("slow-imports", b"%d" % (imports_s * 1000))
                 if self.note and self.call.get("reads_own_files"):
                     report("package-data", self.note.encode(errors="replace"))
                 if self.source_note:
@@ -232,7 +244,9 @@ class Call:
             io.BytesIO(read(function) + read(args)), buffers=map(buffer_of, function_buffers + buffers)
         )
         reader.top, reader.made, reader.taken = self.top, [], self.taken_classes
-        loaded = reader.load(), reader.load()
+        first = reader.load()
+        self.loaded_at = time.monotonic()
+        loaded = first, reader.load()
         self.sent_classes = importlib.import_module("cloudpickle.cloudpickle")._DYNAMIC_CLASS_TRACKER_BY_CLASS
         self.sent_by_id = {id(one): one for one in reader.made}
         self.publish(reader.made)
@@ -279,6 +293,7 @@ class Call:
             print(f"understudy: {self.source_note}", file=sys.stderr)
         linecache.cache["<function>"] = (0, None, text.splitlines(True), "<function>")
         exec(compile(text, "<function>", "exec"), self.main)
+        self.loaded_at = time.monotonic()
         named, named_buffers = call["named"]
         reader = SourceUnpickler(io.BytesIO(read(named) + read(args)), buffers=map(buffer_of, named_buffers + buffers))
         reader.renamed = {shared["module"]: "__main__", "pathlib._local": "pathlib"}

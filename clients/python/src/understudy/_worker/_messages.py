@@ -27,6 +27,7 @@ Word = Literal[
     "files-unused",
     "top-began",
     "top-ended",
+    "slow-imports",
 ]
 
 if TYPE_CHECKING:
