@@ -86,7 +86,7 @@ def laptop(tmp_path_factory):
         (folder / name).mkdir()
     shutil.copy(shutil.which("uv"), folder / "bin")
     (folder / "bin/python3").symlink_to(Path(sys.executable).resolve())
-    pins = pack_installed(folder / "wheels", ["numpy", "joblib", "dask"])
+    pins = pack_installed(folder / "wheels", ["numpy", "joblib", "dask", "pandas", "scikit-learn"])
     (folder / "requirements.txt").write_text("\n".join(["--no-index", f"--find-links {folder}/wheels", *pins]))
     variables = {"PATH": f"{folder}/bin:/usr/sbin:/usr/bin:/sbin:/bin", "UNDERSTUDY_BIN": os.path.realpath(PROGRAM)}
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}

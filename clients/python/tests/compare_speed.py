@@ -1,5 +1,6 @@
 """The same calls on a cluster, on dask.distributed and in loky. Judges only the values."""
 
+import importlib
 import json
 import os
 import statistics
@@ -8,6 +9,7 @@ import time
 import distributed
 import loky
 import numpy as np
+import small_project
 from conftest import Nodes
 
 from understudy import Cluster
@@ -55,6 +57,10 @@ def many(pool, _, **options):
     return list(pool.map(norm, list(range(1_000)), **options))
 
 
+def in_project(pool, _):
+    return list(pool.map(importlib.import_module("lab.model").norm, list(range(1_000))))
+
+
 def in_auto_chunks(pool, _):
     """The peers get the size that `"auto"` chooses for three nodes."""
     return many(pool, _, chunksize="auto" if isinstance(pool, Cluster) else auto_size(1_000, 3 * CORES))
@@ -73,11 +79,17 @@ WORKS = {
     "one after another with `reuse=True`": in_turn,
     "200 SVDs of 400 x 400": lambda pool, _: list(pool.map(largest_singular_value, list(range(200)))),
     "20 calls that share 50 MB": lambda pool, array: list(pool.map(part_maximum, [array] * 20, list(range(20)))),
+    # Last, because from here on the cluster preloads the project's packages for all calls.
+    "the 1,000 calls, of a function in a small project": in_project,
 }
 
 
 def test_speed(tmp_path, monkeypatch):
     monkeypatch.setenv("OMP_NUM_THREADS", "1")
+    (tmp_path / "lab").mkdir()
+    for name, text in small_project.FILES.items():
+        (tmp_path / name).write_text(text)
+    monkeypatch.syspath_prepend(tmp_path)
     nodes = Nodes(tmp_path, 3, slots=CORES)
     try:
         with (
@@ -94,10 +106,22 @@ def test_speed(tmp_path, monkeypatch):
                 medians = " | ".join(f"{statistics.median(times):.2f} s" for times in zip(*rounds, strict=True))
                 ratios = sorted(ours / dask for ours, dask, _ in rounds)
                 print(f"| {name} | {medians} | {statistics.median(ratios):.1f} ({ratios[0]:.1f} to {ratios[-1]:.1f}) |")
+            compare_with_script(cluster, Cluster(nodes.leader()))
         stored = [path for path in (tmp_path / "n0/files").rglob("*") if path.stat().st_size > 1 << 20]
         assert len(stored) == ROUNDS + 1, "each shared array is stored once"
     finally:
         nodes.end()
+
+
+def compare_with_script(of_project, of_script):
+    """The interpreters of the script have only NumPy, so they are forked faster."""
+
+    def work(pool, array):
+        return in_project(pool, array) if pool is of_project else many(pool, array)
+
+    rounds = [timed(work, [of_project, of_script]) for _ in range(ROUNDS + 1)][1:]
+    ratios = sorted(project / script for project, script in rounds)
+    print(f"project / script: {statistics.median(ratios):.1f} ({ratios[0]:.1f} to {ratios[-1]:.1f})")
 
 
 def timed(work, pools):

@@ -2,6 +2,8 @@
 
 import dataclasses
 
+import small_project
+
 
 @dataclasses.dataclass
 class Difference:
@@ -202,6 +204,10 @@ ITEMS = {
 }
 
 MODULES = {
+    "a small project": Program(
+        "from lab import model; print(list(pool.map(model.slope, [0.1, 1, 10, 100], chunksize=SIZE)))",
+        small_project.FILES,
+    ),
     "the top of the function's module": Program(
         """
         from model import third
