@@ -51,7 +51,7 @@ class Study:
 
     def run(self, client, calls, number=1):
         (self.folder / "script.py").write_text(START + textwrap.dedent(calls))
-        variables = {**self.variables, "PYTHONPATH": f"{self.folder}/site-packages:{client}"}
+        variables = {**self.variables, "PYTHONPATH": f"{self.folder}/lib:{self.folder}/site-packages:{client}"}
         command = [sys.executable, "script.py", str(number)]
         return subprocess.run(command, cwd=self.folder, env=variables, capture_output=True, text=True, timeout=300)
 
@@ -60,9 +60,9 @@ class Study:
         assert ran.returncode == 0 and ran.stdout, ran.stderr
         return ran.stdout
 
-    def update(self, package):
+    def update(self, package, folder="site-packages"):
         """Later runs find a copy with one more line in each file."""
-        copy = self.folder / "site-packages" / package.__name__
+        copy = self.folder / folder / package.__name__
         shutil.copytree(package.__path__[0], copy)
         for path in copy.rglob("*.py"):
             path.write_text(path.read_text() + "IS_NEWER = True\n")
@@ -87,7 +87,7 @@ def study(tmp_path):
 
 def test_a_key_outlives_the_runner_and_cloudpickle(study):
     first = study.printed(CLIENT, CALLS)
-    study.update(cloudpickle)
+    study.update(cloudpickle, "lib")
     study.update(understudy)
     assert study.printed(CLIENT, CALLS) == first
     assert "another request" in study.run(CLIENT, CALLS, number=2).stderr

@@ -119,6 +119,9 @@ class Encoder:
         live, last = parts.pickled(calls, self._new_pickler), self._pickler
         self.generators = last.generators
         used = frozenset(last.modules | last.uses.imports)
+        if self.encoding >= Encoding.V0_7:
+            # The envelope has it. Outside `site-packages`, it would also be sent as a module of the user.
+            used -= {"cloudpickle.cloudpickle"}
         needed = self._modules.needed_by(used, function.own_module)
         with_top = self._with_top(used)
         own = with_top or needed
