@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 use std::io::IsTerminal as _;
+use std::path::Path;
 use std::time::Duration;
 
 use api_types::{Job, Why};
@@ -12,6 +13,7 @@ use protocol::why::WhyCode;
 
 use crate::client::Client;
 use crate::exit::{Exit, Outcome};
+use crate::jobs::missing_file::MissingFile;
 use crate::jobs::results::target::{ResultFiles, Target};
 use crate::jobs::submit::{JobFlags, StdinNotice, print_start, submit};
 use crate::jobs::{follow, job, whole_output};
@@ -83,7 +85,11 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
                 output::safe(&first.name)
             ));
         }
-        flags.unsent_files().inspect(|hint| notes::print(hint));
+        if let Some(hint) = flags.unsent_files() {
+            notes::print(&hint);
+        } else if let Some(file) = MissingFile::of(&ended, Path::new(".")) {
+            file.hint(client).await.inspect(|hint| notes::print(hint));
+        }
     }
     Ok(exit_of(&ended))
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
+use std::path::Path;
 
 use api_types::{Batch, Item, Job, WarningCounts};
 
@@ -9,9 +10,10 @@ use crate::client::Client;
 use crate::exit::Failure;
 use crate::jobs::batch;
 use crate::jobs::items::{Counts, Items, text_of_counts};
+use crate::jobs::missing_file::MissingFile;
 use crate::lookup::parse_id;
 use crate::output::{self, cell, safe};
-use crate::warnings;
+use crate::{notes, warnings};
 
 #[derive(Default)]
 pub(super) struct Tally {
@@ -20,6 +22,8 @@ pub(super) struct Tally {
     /// A line for each that did not succeed, by the place of its job in the selection.
     failures: BTreeMap<usize, Vec<String>>,
     warnings: WarningCounts,
+    /// That of the first failure that has one.
+    missing_file: Option<MissingFile>,
     /// The named batches, and the summary of the last one.
     batches: Vec<Batch>,
     summary: Option<String>,
@@ -85,6 +89,9 @@ impl Tally {
     fn note(&mut self, place: usize, item: Item) {
         if !item.job.has_succeeded() {
             self.failures.entry(place).or_default().push(failure(&item));
+            if self.missing_file.is_none() {
+                self.missing_file = MissingFile::of(&item.job, Path::new("."));
+            }
         }
         self.warnings.add(item.job.warnings);
     }
@@ -133,6 +140,9 @@ impl Tally {
         }
         warnings::print(&self.warnings.finish());
         batch::print_failing_nodes(client, &self.with_failures).await;
+        if let Some(file) = &self.missing_file {
+            file.hint(client).await.inspect(|hint| notes::print(hint));
+        }
     }
 }
 
