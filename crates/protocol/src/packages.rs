@@ -19,7 +19,7 @@ pub const LEVEL: u16 = 5;
 /// The name of the field in a submission.
 pub const FIELD: &str = "packages";
 /// What makes requirements short enough, in messages about their size.
-pub const SHORTER: &str = "`uv export --no-hashes` writes shorter requirements";
+pub const SHORTER: &str = "add --no-hashes to `uv export` for shorter requirements";
 /// Most requirements that a [`summary`] names.
 const SUMMARY_NAMES: usize = 5;
 /// Longest requirement in a summary or a warning.

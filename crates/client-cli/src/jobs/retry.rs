@@ -98,7 +98,7 @@ impl JobChangeFlags {
         let mut options = JobOptions::from(options);
         options.files.stores_all = is_pipeline;
         let (env, labels) = (env.into_iter().collect(), set_label.into_iter().collect());
-        let mut job = JobFields { env, labels, packages: options.packages()?, ..options.fields() };
+        let mut job = options.with_packages(JobFields { env, labels, ..options.fields() })?;
         options.files.add_to(&mut job)?;
         let mut payload = script.as_deref().map(read_script).transpose()?.or(payload.map(String::into_bytes));
         if payload.is_none() && !command.is_empty() {

@@ -330,7 +330,7 @@ impl JobFlags {
 
     /// The fields that do not depend on standard input or the cluster.
     fn with_files(&self) -> Result<JobFields, Failure> {
-        let mut job = JobFields { packages: self.options.packages()?, ..self.fields() };
+        let mut job = self.options.with_packages(self.fields())?;
         // Such a program shall find what it would find without a cluster.
         client_fields::add_to(&mut job, self.is_typed || self.options.files.is_here());
         environment::add_checksum(&mut job);

@@ -231,9 +231,15 @@ impl JobOptions {
         }
     }
 
-    /// Reads the file of `--packages`.
-    pub(crate) fn packages(&self) -> Result<Option<api_types::Packages>, Failure> {
-        self.placement.packages.as_deref().map(packages::of_flag).transpose()
+    /// Adds what the file of `--packages` asks for.
+    pub(crate) fn with_packages(&self, mut job: JobFields) -> Result<JobFields, Failure> {
+        let Some(path) = &self.placement.packages else { return Ok(job) };
+        let file = packages::of_flag(path)?;
+        job.packages = Some(file.packages);
+        for (name, value) in file.env {
+            job.env.entry(name).or_insert(value);
+        }
+        Ok(job)
     }
 
     /// The fields of a submission that were given, except those that need a file or the cluster.

@@ -5,7 +5,7 @@ pub(crate) mod ignored;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -23,10 +23,19 @@ const MAX_FILES: usize = 100;
 const FILE_BYTES: u64 = 4 * PACKAGES_BYTES as u64;
 /// Most lines that one message names.
 const SHOWN_ERRORS: usize = 10;
-const WRITE_WITH_UV: &str = "write its requirements with `uv export --no-emit-project > requirements.txt`";
+const WRITE_WITH_UV: &str = "write its requirements with \
+    `uv export --no-emit-project --emit-index-url --emit-find-links > requirements.txt`";
+
+/// What a file gives to a job.
+#[derive(Debug)]
+pub(crate) struct PackagesFile {
+    pub(crate) packages: Packages,
+    /// The variables for settings of uv that requirements cannot express. The job's own ones win.
+    pub(crate) env: BTreeMap<String, String>,
+}
 
 /// Reads the file of the flag.
-pub(crate) fn of_flag(path: &Path) -> Result<Packages, Failure> {
+pub(crate) fn of_flag(path: &Path) -> Result<PackagesFile, Failure> {
     read(path).map_err(|errors| {
         let lines: Vec<String> = errors.iter().map(|error| safe(&format!("--packages {error}"))).collect();
         Failure::usage(lines.join("\n"))
@@ -34,23 +43,29 @@ pub(crate) fn of_flag(path: &Path) -> Result<Packages, Failure> {
 }
 
 /// Reads a file. Each error begins with the name of the file that it is about.
-pub(crate) fn read(path: &Path) -> Result<Packages, Vec<String>> {
+pub(crate) fn read(path: &Path) -> Result<PackagesFile, Vec<String>> {
     let refuse = |cause: String| vec![format!("{}: {cause}", shown(path))];
     let text = read_text(path).map_err(refuse)?;
     let mut reader = Reader::default();
     let mut python = None;
+    let mut env = BTreeMap::new();
     if is_script(path, &text) {
         let block = block::read(path, &text).map_err(refuse)?;
         block.lines.iter().for_each(|line| reader.add_line(path, line));
         python = block.python;
+        if block.lines.iter().any(|line| matches!(line.option(), Some(("--extra-index-url", _)))) {
+            // As under `uv run`. A node would follow pip, and take a higher version from any other index.
+            env.insert("UV_INDEX_STRATEGY".to_string(), "first-index".to_string());
+        }
     } else {
         reader.add_file(path, &text);
     }
     let text = reader.finish(path)?;
     if python.is_none() {
-        return Ok(Packages::Text(text));
+        return Ok(PackagesFile { packages: Packages::Text(text), env });
     }
-    Ok(Packages::WithPython { requirements: Some(Requirements::Text(text)), python, preferred_python: None })
+    let requirements = Some(Requirements::Text(text));
+    Ok(PackagesFile { packages: Packages::WithPython { requirements, python, preferred_python: None }, env })
 }
 
 fn is_script(path: &Path, text: &str) -> bool {
@@ -143,7 +158,7 @@ impl Reader {
                 self.include(&other)
                     .map_err(|cause| format!("line {}, {}: {cause}", line.number, shown(&other)))
             }
-            _ => line.checked().map(|text| self.text.extend([text.as_str(), "\n"])),
+            _ => line.checked().map(|text| self.text.push_str(&text)),
         };
         if let Err(error) = added {
             self.errors.push(format!("{}: {error}", shown(path)));

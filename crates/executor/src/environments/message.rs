@@ -13,6 +13,8 @@ const ERROR_BYTES: usize = 600;
 pub(super) const PASSWORD_ENDS: [&str; 2] = ["_PASSWORD", "_TOKEN"];
 /// How uv says that it has not reached a server.
 const NO_CONNECTION: &str = "error sending request";
+/// How uv says that its sources have no versions that fit.
+const NO_SOLUTION: &str = "No solution found";
 /// How the system says that a disk is full.
 const FULL_DISK: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
 
@@ -48,6 +50,10 @@ impl UvMessage {
             );
         }
         Self { error, whole: is_cut.then(|| format!("{}\n", printed.trim_end())) }
+    }
+
+    pub(crate) fn tells_of_no_solution(&self) -> bool {
+        self.error.contains(NO_SOLUTION)
     }
 
     pub(crate) fn tells_of_full_disk(&self) -> bool {

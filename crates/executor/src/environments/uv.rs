@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use protocol::JobSpec;
+use protocol::packages::requirements::is_client;
 use protocol::packages::{Packages, without_credentials};
 use system::open_files;
 
@@ -145,10 +146,21 @@ impl Uv {
 
     /// Installs the packages.
     pub(crate) fn install(&self, draft: &Draft) -> ProgramSpec {
+        self.install_file(draft, self.requirements.clone())
+    }
+
+    /// Installs the other packages, if our Python client is among them.
+    pub(crate) fn install_without_client(&self, draft: &Draft) -> Option<ProgramSpec> {
+        let others: String =
+            self.requirements.split_inclusive('\n').filter(|line| !is_client(line)).collect();
+        (others != self.requirements).then(|| self.install_file(draft, others))
+    }
+
+    fn install_file(&self, draft: &Draft, requirements: String) -> ProgramSpec {
         let python = format!("--python={}/bin/python", self.venv(draft));
         let args = ["pip", "install", "--quiet", &python, "-r", REQUIREMENTS_FILE].map(String::from).to_vec();
         let mut program = self.call(draft, args, false);
-        program.request.files.insert(REQUIREMENTS_FILE.to_owned(), self.requirements.clone().into());
+        program.request.files.insert(REQUIREMENTS_FILE.to_owned(), requirements.into());
         program
     }
 

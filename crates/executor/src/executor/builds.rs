@@ -134,7 +134,15 @@ impl ExecutorShared {
         if draft.has_isolated_download() {
             self.call(uv.compile_library(draft), uv, running).await?;
         }
-        self.call(uv.install(draft), uv, running).await
+        let installed = self.call(uv.install(draft), uv, running).await;
+        // A transient failure must not leave an environment without a client that the index has.
+        if let Err(BuildError::Failed(message)) = &installed
+            && message.tells_of_no_solution()
+            && let Some(program) = uv.install_without_client(draft)
+        {
+            return self.call(program, uv, running).await;
+        }
+        installed
     }
 
     /// Runs one program of a build. Ends it before the disk is so full that the node cannot write its own data.

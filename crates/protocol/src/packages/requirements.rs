@@ -56,7 +56,8 @@ impl Line {
         Some((name, value.trim_start_matches([' ', '='])))
     }
 
-    /// The line as it is stored, or an error that shows it.
+    /// The line as it is stored, with its newline, or an error that shows it. Empty if it names the Python
+    /// client in a way that a node could not follow.
     ///
     /// # Errors
     /// If a node could not follow it.
@@ -65,10 +66,15 @@ impl Line {
             Err("has a control character; save the file as UTF-8".to_string())
         } else if credentials(&self.text).any(|secret| secret == HIDDEN) {
             Err(format!("has {HIDDEN} in place of a password; give the whole address again"))
-        } else if let Some((name, value)) = self.option() {
-            check_option(name, value).map(|()| format!("{name} {value}").trim_end().to_string())
         } else {
-            check_requirement(&self.text).map(|()| self.text.clone())
+            let checked = match self.option() {
+                Some((name, value)) => check_option(name, value).map(|()| format!("{name} {value}")),
+                None => check_requirement(&self.text).map(|()| self.text.clone()),
+            };
+            if checked.is_err() && is_client(&self.text) {
+                return Ok(String::new());
+            }
+            checked.map(|text| format!("{}\n", text.trim_end()))
         };
         checked.map_err(|reason| {
             let shown = without_credentials(&self.text).replace(char::is_control, "?");
@@ -116,11 +122,25 @@ pub fn read(file: &str) -> Result<String, Vec<String>> {
     let mut errors = Vec::new();
     for line in lines(file) {
         match line.checked() {
-            Ok(text) => stored.extend([text.as_str(), "\n"]),
+            Ok(text) => stored.push_str(&text),
             Err(error) => errors.push(error),
         }
     }
     if errors.is_empty() { Ok(stored) } else { Err(errors) }
+}
+
+/// Whether a line asks for our Python client. `pip freeze` lists it, but few jobs need it, so it is left out
+/// if it cannot be installed.
+#[must_use]
+pub fn is_client(line: &str) -> bool {
+    // An editable install from a repository has its name at the end.
+    let named = line.split_once("#egg=").map_or(line, |(_, egg)| egg);
+    let name = named.split(|c| !is_of_name(c) && c != '/').next().unwrap_or_default();
+    name.replace(['_', '.'], "-").eq_ignore_ascii_case("understudy-client")
+}
+
+fn is_of_name(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "._-".contains(c)
 }
 
 /// Whether a stored line is an option, names a file or a commit by its address, or allows only one version.
@@ -161,7 +181,7 @@ fn check_option(name: &str, value: &str) -> Result<(), String> {
     Err(match name {
         "--editable" if is_remote(value) => "is editable, which a node cannot follow; remove the -e".into(),
         "--editable" => "is an editable install, which does not travel with the job; remove the line, \
-            or write the file with `uv export --no-emit-project` or `pip freeze --exclude-editable`"
+            or add --no-emit-project to `uv export`, or --exclude-editable to `pip freeze`"
             .into(),
         "--requirement" => "names another file, which does not travel with the job; copy its lines".into(),
         "--constraint" => {
@@ -198,7 +218,6 @@ fn check_requirement(line: &str) -> Result<(), String> {
     if is_archive || requirement.starts_with(['.', '~', '$']) || requirement.contains(['/', '\\']) {
         return Err(LOCAL.into());
     }
-    let is_of_name = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     let rest = requirement.trim_start_matches(is_of_name);
     let has_name = rest.len() < requirement.len();
     let rest = rest.trim_start();
@@ -268,6 +287,21 @@ mod tests {
             assert!(errors[0].starts_with(&format!("line 3, `{line}`, ")), "{errors:?}");
             assert!(errors[0].contains(reason), "{errors:?}");
         }
+    }
+
+    #[test]
+    fn the_python_client_is_left_out_only_if_it_cannot_travel() {
+        for line in [
+            "understudy-client @ file:///home/ann/understudy/clients/python",
+            "Understudy_Client @ file:///C:/understudy_client-1-py3-none-any.whl#sha256=aa",
+            "-e git+https://host/u.git@0123abc#egg=understudy_client&subdirectory=clients/python",
+        ] {
+            assert_eq!(read(&format!("{line}\nsix")).as_deref(), Ok("six\n"), "{line}");
+        }
+        for line in ["understudy-client==1\n", "understudy-client @ https://host/u.whl\n"] {
+            assert_eq!(read(line).as_deref(), Ok(line));
+        }
+        assert!(read("understudy-client-tools @ file:///home/ann/tools").is_err());
     }
 
     #[test]

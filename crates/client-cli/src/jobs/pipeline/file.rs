@@ -51,7 +51,7 @@ pub(super) struct PipelineFile {
     /// That of the file.
     shell: StepShell,
     /// Those of the file, for the steps without their own.
-    packages: Option<Value>,
+    packages: Option<packages::StepPackages>,
     /// The file has `shell`, or `each` with local files or values. Files of 0.4.0 have neither, and keep their meaning.
     is_new_form: bool,
 }

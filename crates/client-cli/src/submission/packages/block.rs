@@ -30,7 +30,9 @@ pub(super) fn read(path: &Path, text: &str) -> Result<ScriptPackages, String> {
         // The whole error would show the line, which may have a password.
         format!("line {line} is not valid TOML: {}", error.message().replace('\n', "; "))
     })?;
-    let export = format!("`uv export --script {name} > requirements.txt` writes a file for --packages");
+    let export = format!(
+        "`uv export --script {name} --emit-index-url --emit-find-links > requirements.txt` writes a file for --packages"
+    );
     let mut packages = ScriptPackages { lines: Vec::new(), python: None };
     for (key, value) in &table {
         let wrong = |detail: &str| format!("line {}, {key} {detail}", line_of(&block, key));

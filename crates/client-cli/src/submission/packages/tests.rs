@@ -21,7 +21,7 @@ fn field(files: &[(&str, &str)]) -> Result<Value, String> {
     let folder = folder_with(files);
     let packages = read(&folder.path().join(files[0].0));
     let prefix = format!("{}/", folder.path().display());
-    packages.map(|packages| to_json(&packages)).map_err(|errors| errors.join("\n").replace(&prefix, ""))
+    packages.map(|file| to_json(&file.packages)).map_err(|errors| errors.join("\n").replace(&prefix, ""))
 }
 
 fn script_with(block: &str) -> String {
@@ -35,7 +35,7 @@ fn what_powershell_writes_is_read() {
     let path = folder.path().join("requirements.txt");
     let bytes: Vec<u8> = "\u{feff}a==1\r\nb==2\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
     fs::write(&path, bytes).unwrap();
-    assert_eq!(read(&path), Ok(Packages::Text("a==1\nb==2\n".into())));
+    assert_eq!(read(&path).unwrap().packages, Packages::Text("a==1\nb==2\n".into()));
 }
 
 #[test]
@@ -77,6 +77,19 @@ fn the_block_of_a_script_becomes_requirements() {
 }
 
 #[test]
+fn an_extra_index_has_the_order_of_uv_only_in_a_script() {
+    let script = script_with("[tool.uv]\nextra-index-url = ['https://host']");
+    let folder = folder_with(&[
+        ("x.py", &script),
+        ("plain.py", &script_with("")),
+        ("r.txt", "--extra-index-url https://host"),
+    ]);
+    let env = |name| read(&folder.path().join(name)).unwrap().env;
+    assert_eq!(env("x.py")["UV_INDEX_STRATEGY"], "first-index");
+    assert!(env("plain.py").is_empty() && env("r.txt").is_empty());
+}
+
+#[test]
 fn what_a_block_asks_for_is_never_ignored() {
     for (block, error) in [
         (
@@ -103,7 +116,8 @@ fn what_a_block_asks_for_is_never_ignored() {
 #[test]
 fn other_kinds_of_files_get_advice() {
     for (name, text, advice) in [
-        ("pyproject.toml", "[project]", "uv export --no-emit-project"),
+        ("pyproject.toml", "[project]", "uv export --no-emit-project --emit-index-url --emit-find-links"),
+        ("x.py", &script_with("[[tool.uv.index]]"), "x.py --emit-index-url --emit-find-links"),
         ("uv.lock", "version = 1", "uv export --no-emit-project"),
         ("environment.yml", "name: lab", "pip list --format=freeze"),
         ("x.py", "import a", "uv add --script x.py"),

@@ -1,5 +1,7 @@
 //! The key `packages` of a pipeline's file and of its steps: the path of a file, a list of requirements, or the field of the API.
 
+use std::collections::BTreeMap;
+
 use api_types::to_json;
 use protocol::limits::JSON_BODY_BYTES;
 use protocol::packages::{FIELD, SHORTER};
@@ -12,15 +14,21 @@ use crate::submission::each::json_bytes;
 use crate::submission::packages::{self, ignored};
 use crate::yaml::{Content, Entry};
 
+/// The field of a step, and the variables that go with it.
+#[derive(Clone, Debug)]
+pub(super) struct StepPackages {
+    field: Value,
+    env: BTreeMap<String, String>,
+}
+
 impl PipelineFile {
     /// The field for the key in this map. `None` if it has none, or a wrong one.
-    pub(super) fn read_packages(&mut self, field: &str, map: &[Entry]) -> Option<Value> {
+    pub(super) fn read_packages(&mut self, field: &str, map: &[Entry]) -> Option<StepPackages> {
         let node = &map.iter().find(|entry| entry.key == FIELD && !entry.value.is_null())?.value;
         let read = match &node.content {
-            Content::Scalar { text, .. } => {
-                packages::read(&self.folder().join(with_home(text))).map(|read| to_json(&read))
-            }
-            _ => Ok(self.value(node, field, FIELD)),
+            Content::Scalar { text, .. } => packages::read(&self.folder().join(with_home(text)))
+                .map(|file| StepPackages { field: to_json(&file.packages), env: file.env }),
+            _ => Ok(StepPackages { field: self.value(node, field, FIELD), env: BTreeMap::new() }),
         };
         // Checked here, so that the packages of the file are not refused in each step.
         match read.and_then(checked) {
@@ -41,7 +49,12 @@ impl PipelineFile {
             self.packages.clone().filter(|_| fields["class"] == "sh" || fields["class"] == "python")
         };
         if let Some(packages) = packages {
-            fields.insert(FIELD.into(), packages);
+            fields.insert(FIELD.into(), packages.field);
+            for (name, value) in packages.env {
+                if let Value::Object(env) = fields.entry("env").or_insert(json!({})) {
+                    env.entry(name).or_insert(json!(value));
+                }
+            }
             return;
         }
         let commands = fields.get("payload").and_then(Value::as_str).filter(|_| fields["class"] == "sh");
@@ -70,8 +83,9 @@ impl PipelineFile {
 }
 
 /// The value, if a node would take it.
-fn checked(packages: Value) -> Result<Value, Vec<String>> {
-    let mut job = Fields::from_iter([("class".to_string(), json!("sh")), (FIELD.to_string(), packages)]);
+fn checked(packages: StepPackages) -> Result<StepPackages, Vec<String>> {
+    let mut job =
+        Fields::from_iter([("class".to_string(), json!("sh")), (FIELD.to_string(), packages.field)]);
     if let Err(errors) = submit::parse(&job, 0) {
         let text = |error: submit::FieldError| match error.field.split_once('.') {
             Some((_, member)) => format!("{member} {}", error.detail),
@@ -79,5 +93,5 @@ fn checked(packages: Value) -> Result<Value, Vec<String>> {
         };
         return Err(errors.into_iter().map(text).collect());
     }
-    Ok(job[FIELD].take())
+    Ok(StepPackages { field: job[FIELD].take(), env: packages.env })
 }

@@ -235,3 +235,14 @@ fn a_step_has_its_own_packages_or_those_of_the_file() {
     let said = parse("packages: r.txt\nsteps: {a: {run: x}, b: {run: x}, c: {run: x}}").err().unwrap();
     assert!(said.contains("--no-hashes"), "{said}");
 }
+
+#[test]
+fn a_step_with_the_extra_index_of_a_script_has_the_order_of_uv_unless_it_names_another() {
+    let folder = tempfile::tempdir().unwrap();
+    let script = "# /// script\n# tool.uv.extra-index-url = ['https://host']\n# ///\n";
+    std::fs::write(folder.path().join("x.py"), script).unwrap();
+    let text = "packages: x.py\nsteps: {a: {run: x}, b: {run: x, env: {UV_INDEX_STRATEGY: own}}}";
+    let file = PipelineFile::parse(&folder.path().join("p.yaml"), text).unwrap();
+    let orders: Vec<_> = file.steps().iter().map(|step| &step.fields["env"]["UV_INDEX_STRATEGY"]).collect();
+    assert_eq!(orders, ["first-index", "own"]);
+}
