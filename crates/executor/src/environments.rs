@@ -138,6 +138,9 @@ impl Environments {
                 if !environment.is_complete() {
                     // After a power cut, files that this build has put into the cache may be empty.
                     folders::discard(&folder, &owner.join(folders::CACHE));
+                } else if let Err(error) = folders::add_pip(&environment.venv(), &environment.marker.python) {
+                    // Those of 0.6.0 lack it, and a new build could give their jobs other versions.
+                    tracing::warn!(%error, folder = %environment.folder.display(), "cannot add pip to an environment");
                 }
                 let used_at = environment.saved_use();
                 state.add(Arc::new(environment), used_at);

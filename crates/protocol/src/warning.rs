@@ -144,6 +144,8 @@ codes! {
     PackagesIgnored "packages-ignored",
     /// Nodes may install different versions for the requirements of a job.
     PackagesUnpinned "packages-unpinned",
+    /// Packages were installed or removed in the environment of a job while it ran.
+    PackagesChanged "packages-changed",
     /// A step without `shell` has a pipe, whose failures `sh` hides, or syntax that only bash knows.
     StepShell "step-shell",
     /// A value in a pipeline's file is valid, and probably means something else than its author thinks.

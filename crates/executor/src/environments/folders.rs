@@ -10,9 +10,9 @@
 //! An environment contains its own path, so it is built in place. Each build has a new folder, so that it meets neither the jobs of
 //! the environment that it replaces nor the processes of a build that was stopped. A sandbox shows only `venv`, never the marker.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{Error, Result};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -31,6 +31,9 @@ const VENV: &str = "venv";
 const MARKER: &str = "ready";
 const REMOVED_PREFIX: &str = "removed-";
 const BLOCK_BYTES: u64 = 512;
+/// The second line is a command for the shell, and a string for Python. A `#!` line cannot hold every path.
+const PIP: &str =
+    concat!("#!/bin/sh\n", r#""exec" "${0%/*}/python" "$0" "$@""#, "\n", include_str!("pip_command.py"));
 
 /// The folder of an environment.
 #[derive(Debug)]
@@ -100,11 +103,13 @@ impl Environment {
     /// Whether it is still there, [`Self::base`] is the same, and no job has installed or removed a package.
     pub(crate) fn is_intact(&self) -> bool {
         let has_base = Stamp::of(Path::new(self.base())).is_ok_and(|stamp| stamp == self.marker.base_stamp);
-        let is_unchanged = match self.marker.packages_changed_at {
-            Some(changed_at) => modified(&site_packages(&self.venv(), &self.marker.python)) == changed_at,
-            None => true,
-        };
-        has_base && is_unchanged && self.folder.join(MARKER).exists()
+        has_base && !self.is_changed() && self.folder.join(MARKER).exists()
+    }
+
+    /// Whether a job has installed or removed a package.
+    pub(crate) fn is_changed(&self) -> bool {
+        let packages = site_packages(&self.venv(), &self.marker.python);
+        self.marker.packages_changed_at.is_some_and(|changed_at| modified(&packages) != changed_at)
     }
 
     pub(super) fn saved_use(&self) -> SystemTime {
@@ -158,6 +163,7 @@ impl Draft {
     pub(super) fn seal(&self, key: Key, sandbox: Option<&Sandbox>) -> Result<Environment> {
         let base = self.base(sandbox)?;
         let python = self.python_name()?;
+        add_pip(&self.venv(), &python)?;
         let mut packages_changed_at = None;
         if sandbox.is_none() {
             let packages = site_packages(&self.venv(), &python);
@@ -211,6 +217,26 @@ impl Draft {
         let _ = self.sync();
         remove(&self.folder);
     }
+}
+
+/// Writes the commands of pip that an environment lacks. Otherwise a job would find those of the node, and
+/// change the node's Python.
+pub(super) fn add_pip(venv: &Path, python: &str) -> Result<()> {
+    let programs = venv.join("bin");
+    // A link that an isolated build has made could lead out of its sandbox.
+    if programs.is_symlink() {
+        return Err(Error::other("the folder bin of the environment is a link"));
+    }
+    let version = python.trim_matches(char::is_alphabetic);
+    for name in ["pip", "pip3", &format!("pip{version}")] {
+        if fs::symlink_metadata(programs.join(name)).is_err() {
+            let draft = venv.with_file_name(name);
+            folders::write_private(&draft, PIP.as_bytes())?;
+            fs::set_permissions(&draft, Permissions::from_mode(0o755))?;
+            fs::rename(draft, programs.join(name))?;
+        }
+    }
+    Ok(())
 }
 
 fn site_packages(venv: &Path, python: &str) -> PathBuf {

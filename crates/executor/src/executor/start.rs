@@ -6,12 +6,12 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use protocol::hung_folders::named_paths;
-use protocol::{AttemptRef, Dispatch, FailureReason, JobSpec, Outcome};
+use protocol::{AttemptRef, Dispatch, FailureReason, JobSpec, Outcome, WarningCode};
 
 use super::ExecutorShared;
 use crate::attempt::command::ProgramSpec;
 use crate::attempt::no_outcome::{FREE_THREAD, InputError, MeantFolder, NoOutcome, NotStarted, STUCK_ROOM};
-use crate::attempt::program::Held;
+use crate::attempt::program::{self, Held};
 use crate::attempt::running::RunningAttempt;
 use crate::inputs::input_files::{self, PreparedFolder};
 use crate::inputs::{secrets, shared_inputs};
@@ -20,6 +20,9 @@ use crate::output::OutputCapture;
 use crate::process::search::is_folder;
 use crate::shares::very_folder::FolderMatch;
 use crate::shares::{Unanswered, WatchedPaths};
+
+const PACKAGES_CHANGED: &str = "packages were installed or removed while the job ran, in an environment that \
+    your jobs with the same requirements share; list them in the requirements, or use `pip install --target DIR`";
 
 /// What the node lacks if a path that the job needs has not answered.
 pub(super) fn unanswered(spec: &JobSpec, why: Unanswered) -> InputError {
@@ -85,8 +88,12 @@ impl ExecutorShared {
         };
         let held = Held { units, prepared, capture };
         let begin_storing = || self.begin_storing(running);
-        crate::attempt::program::run(&self.supervisors, &self.shares, program, running, held, begin_storing)
-            .await
+        let mut outcome =
+            program::run(&self.supervisors, &self.shares, program, running, held, begin_storing).await?;
+        if environment.is_some_and(|environment| environment.is_changed()) {
+            outcome.warnings.push(WarningCode::PackagesChanged.with(PACKAGES_CHANGED));
+        }
+        Ok(outcome)
     }
 
     fn open_capture(&self, attempt: AttemptRef, spec: &JobSpec) -> Arc<OutputCapture> {

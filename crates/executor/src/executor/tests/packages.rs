@@ -57,9 +57,13 @@ impl Lab {
     }
 
     fn add_wheel(&self, version: &str, filling_bytes: usize) {
+        self.add_wheel_of("rates", version, filling_bytes);
+    }
+
+    fn add_wheel_of(&self, package: &str, version: &str, filling_bytes: usize) {
         let mut python = Command::new(SYSTEM_PYTHON);
         python.args(["-c", include_str!("wheel.py")]).arg(self.path("wheels"));
-        assert!(python.args([version, &filling_bytes.to_string()]).status().unwrap().success());
+        assert!(python.args([package, version, &filling_bytes.to_string()]).status().unwrap().success());
     }
 
     fn settings(&self) -> ExecutorSettings {
@@ -173,7 +177,9 @@ fn other_packages_than_the_named_ones_are_not_used_in_silence() {
     let wheels = lab.path("wheels");
     let install =
         format!("'{}' pip install -qn --no-index -f '{}' rates==2.0; rate", uv().unwrap(), wheels.display());
-    assert_eq!(printed(&fixture.outcome(lab.needing("rates==1.0", sh(&install)))), "2.0\n");
+    let mut changed = fixture.outcome(lab.needing("rates==1.0", sh(&install)));
+    assert_eq!(changed.warnings.pop().unwrap().code, "packages-changed");
+    assert_eq!(printed(&changed), "2.0\n");
     let typed = |command: &str| {
         let mut spec = JobSpec { args: vec![command.into()], ..sh(protocol::EXEC_SCRIPT) };
         spec.extensions.files.insert("tool".into(), format!("#!{SYSTEM_PYTHON}\n").into());
@@ -182,6 +188,33 @@ fn other_packages_than_the_named_ones_are_not_used_in_silence() {
     };
     assert_eq!(printed(&typed("rate")), "1.0\n");
     assert!(typed("tool").stderr.starts_with(b"understudy: the packages of the job lack tool, so "));
+}
+
+#[test]
+fn pip_acts_on_the_environment_also_on_one_that_was_built_without_it() {
+    let Some(lab) = Lab::new() else { return };
+    lab.add_wheel("2.0", 0);
+    let job = |script: &str| lab.needing("rates==1.0", sh(script));
+    let remove = r#"cd "$VIRTUAL_ENV/bin" && rm pip pip3 pip3.*"#;
+    assert_eq!(printed(&lab.start().outcome(job(remove))), "");
+    let install = format!(
+        r#""$VIRTUAL_ENV/bin/pip" install -q --no-index -f '{}' rates==2.0 && rate"#,
+        lab.path("wheels").display()
+    );
+    let outcome = lab.start().outcome(job(&install));
+    assert_eq!(outcome.output, "2.0\n", "{outcome:?}");
+    assert_eq!(lab.venvs().len(), 1);
+}
+
+#[test]
+fn the_python_client_is_left_out_only_if_no_source_has_it() {
+    let Some(lab) = Lab::new() else { return };
+    lab.add_wheel_of("understudy_client", "7", 0);
+    let fixture = lab.start();
+    let outcome = |lines| fixture.outcome(lab.needing(lines, sh("rate")));
+    assert_eq!(printed(&outcome("understudy-client==7")), "7\n");
+    assert_eq!(printed(&outcome("understudy-client==8\nrates")), "1.0\n");
+    assert!(outcome("understudy-client==8\nrates==3").error.unwrap().contains("rates==3"));
 }
 
 #[test]
