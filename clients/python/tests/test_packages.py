@@ -1,12 +1,13 @@
 """`packages=`: what the client sends, and environments that real uv builds of wheels that are made here."""
 
 import json
+import subprocess
 import sys
 from pathlib import Path
 
 import joblib
 import pytest
-from conftest import Nodes, eventually
+from conftest import PROGRAM, Nodes, eventually
 from wheels import pack_installed, write_wheel
 
 import understudy.joblib  # noqa: F401
@@ -89,6 +90,22 @@ def test_a_script_names_its_packages_and_its_python(tmp_path):
     script.write_bytes(b'# /// script\r\n# requires-python = ">=3.9"\r\n#\r\n# dependencies = ["a==1"]\r\n# ///')
     field = read_packages(script).added_to({})["packages"]
     assert (field["requirements"], field["python"]) == (["a==1"], ">=3.9")
+    script.write_text('# /// script\n# tool.uv.extra-index-url = ["https://host"]\n# ///')
+    with pytest.raises(ValueError, match="--emit-index-url --emit-find-links"):
+        read_packages(script)
+
+
+@pytest.mark.parametrize("name", ["pyproject.toml", "environment.yml"])
+def test_another_format_is_refused_as_by_the_command_line(url, tmp_path, monkeypatch, name):
+    monkeypatch.chdir(tmp_path)
+    Path(name).write_text("")
+    command = [PROGRAM, "submit", "--server", url, "--packages", name, "--", "true"]
+    said = subprocess.run(command, input="", capture_output=True, text=True, check=False).stderr
+    for given in (name, [name]):
+        with pytest.raises(ValueError, match="is not a requirements file") as refused:
+            read_packages(given)
+        assert str(refused.value).removeprefix("packages: ") in said
+    assert lines_of(["ruamel.yaml"]) == ["ruamel.yaml"]
 
 
 def test_same_pins_what_a_node_can_get(install, monkeypatch):

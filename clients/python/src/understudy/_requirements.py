@@ -6,6 +6,7 @@ import dataclasses
 import importlib
 import os
 import re
+import shlex
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -27,6 +28,10 @@ REQUIREMENTS_FILES = 100
 BUILT_IN_CLASSES = ("echo", "sleep", "burn", "hash")
 #: They submit functions of their own, which a node can only read if it has them too.
 LIBRARIES = ("joblib", "dask")
+#: Without these flags, `uv export` leaves out where the packages come from.
+_WITH_SOURCES = "--emit-index-url --emit-find-links > requirements.txt"
+# Other endings can be those of packages, such as ruamel.yaml.
+_FILE = re.compile(r"[^\s:-][^\s:]*\.txt|pyproject\.toml|environment\.ya?ml")
 _INCLUDE = re.compile(r"\s*(?:-r|--requirement(?=[\s=]))[\s=]*(.+?)(\s+#.*|\s*)")
 _INDEX = re.compile(r"\s*(-i|-f|--index-url|--extra-index-url|--find-links)")
 _SCRIPT_BLOCK = re.compile(r"^# /// script$\n((?:^#(?: .*)?$\n)*?)^# ///$", re.MULTILINE)
@@ -87,7 +92,7 @@ def read_packages(given: Any) -> Packages | None:
     reader = _Reader()
     for entry in given:
         # A node would look for a package of this name.
-        if isinstance(entry, os.PathLike) or re.fullmatch(r"[^\s:-][^\s:]*\.txt", entry):
+        if isinstance(entry, os.PathLike) or _FILE.fullmatch(entry):
             reader.add_file(Path(entry).expanduser())
         elif entry != "same":
             reader.add_text(entry, Path())
@@ -97,6 +102,17 @@ def read_packages(given: Any) -> Packages | None:
     if "same" in given:
         installed = same_packages(set(map(name_in, reader.lines)), any(map(_INDEX.match, reader.lines)))
     return Packages(reader.lines, installed, versions)
+
+
+def _check_kind(path: Path) -> None:
+    """Refuses a file that lists packages in another format, in the words of the command line."""
+    if path.name in ("pyproject.toml", "uv.lock"):
+        advice = f"write its requirements with `uv export --no-emit-project {_WITH_SOURCES}`"
+    elif path.suffix in (".toml", ".yml", ".yaml", ".ipynb"):
+        advice = "in its environment, write the requirements with `pip list --format=freeze > requirements.txt`"
+    else:
+        return
+    raise ValueError(f"packages: {path}: is not a requirements file; {advice}")
 
 
 class _Reader:
@@ -117,6 +133,7 @@ class _Reader:
                 self.lines.append(line)
 
     def add_file(self, path: Path) -> None:
+        _check_kind(path)
         if path.resolve() in self._files:
             return
         self._files.add(path.resolve())
@@ -131,7 +148,7 @@ class _Reader:
             raise FileNotFoundError(f"packages: there is no file {path}; {advice}") from None
         text = as_text(saved).encode(errors="replace").decode()
         if len(text) >= REQUIREMENTS_BYTES:
-            raise ValueError(f"{path} has more than 1 MiB; `uv export --no-hashes` writes a shorter file")
+            raise ValueError(f"{path} has more than 1 MiB; add --no-hashes to `uv export` for a shorter file")
         if path.suffix.lower() == ".py":
             self._add_script(text.replace("\r\n", "\n"), path)
         else:
@@ -142,12 +159,13 @@ class _Reader:
         block = _SCRIPT_BLOCK.search(text)
         if not block:
             raise ValueError(f"packages: {path} has no block that begins with `# /// script`")
+        export = f"`uv export --script {shlex.quote(str(path))} {_WITH_SOURCES}` writes its packages"
         if sys.version_info < (3, 11):
-            raise ValueError(f"packages: reading {path} needs Python 3.11; `uv export --script` writes its packages")
+            raise ValueError(f"packages: reading {path} needs Python 3.11; {export}")
         tomllib = importlib.import_module("tomllib")
         script = tomllib.loads(re.sub(r"^# ?", "", block[1], flags=re.MULTILINE))
         # They say where packages come from, and PyPI may have others of the same names.
         if script.get("tool", {}).get("uv"):
-            raise ValueError(f"packages: [tool.uv] in {path} is not read; `uv export --script` writes its packages")
+            raise ValueError(f"packages: [tool.uv] in {path} is not read; {export}")
         self.lines += script.get("dependencies", [])
         self.python = script.get("requires-python", "")
