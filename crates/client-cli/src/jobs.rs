@@ -8,7 +8,6 @@ pub(crate) mod exec;
 pub(crate) mod follow;
 pub(crate) mod items;
 pub mod job;
-mod missing_file;
 pub(crate) mod other_users;
 pub mod pipeline;
 pub(crate) mod results;

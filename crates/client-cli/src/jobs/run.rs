@@ -13,9 +13,9 @@ use protocol::why::WhyCode;
 
 use crate::client::Client;
 use crate::exit::{Exit, Outcome};
-use crate::jobs::missing_file::MissingFile;
 use crate::jobs::results::target::{ResultFiles, Target};
 use crate::jobs::submit::{JobFlags, StdinNotice, print_start, submit};
+use crate::jobs::wait::missing_file::MissingFile;
 use crate::jobs::{follow, job, whole_output};
 use crate::warnings;
 use crate::{interrupt, notes, output};

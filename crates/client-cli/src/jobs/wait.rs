@@ -1,5 +1,6 @@
 //! `wait`: waits until jobs or batches have ended. For a batch or several jobs, a terminal shows the progress.
 
+pub(super) mod missing_file;
 mod tally;
 
 use std::collections::{BTreeMap, BTreeSet};

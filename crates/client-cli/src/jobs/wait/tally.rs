@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::exit::Failure;
 use crate::jobs::batch;
 use crate::jobs::items::{Counts, Items, text_of_counts};
-use crate::jobs::missing_file::MissingFile;
+use crate::jobs::wait::missing_file::MissingFile;
 use crate::lookup::parse_id;
 use crate::output::{self, cell, safe};
 use crate::{notes, warnings};

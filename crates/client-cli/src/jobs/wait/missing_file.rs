@@ -11,14 +11,14 @@ use crate::client::Client;
 use crate::output::{quoted, safe};
 
 /// A file of the caller that a job has not found.
-pub(super) struct MissingFile {
+pub(crate) struct MissingFile {
     job: String,
     name: String,
 }
 
 impl MissingFile {
     /// Reads the exception that has ended the job. `folder` is that of the caller.
-    pub(super) fn of(job: &Job, folder: &Path) -> Option<Self> {
+    pub(crate) fn of(job: &Job, folder: &Path) -> Option<Self> {
         let printed = text::plain_text(job.result.as_ref()?.stderr_tail.as_deref()?);
         let error = printed.trim_end().lines().next_back()?.strip_prefix("FileNotFoundError: ")?;
         let path = match error.strip_prefix("[Errno 2] No such file or directory: ") {
@@ -34,7 +34,7 @@ impl MissingFile {
     }
 
     /// Returns `None` if the job got the file, or has run in a folder of its node.
-    pub(super) async fn hint(&self, client: &Client) -> Option<String> {
+    pub(crate) async fn hint(&self, client: &Client) -> Option<String> {
         let fields: Value = client.get(&format!("/api/v1/jobs/{}/fields", self.job)).await.ok()?;
         self.hint_for(&fields)
     }
