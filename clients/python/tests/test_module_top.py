@@ -14,13 +14,15 @@ from understudy import Cluster
 def test_a_seeding_function_gets_only_its_own_argument_and_global_generators_still_differ(url):
     text = """
         import random
-        CALLS, DICE = [], random.Random()
-        def seed_dice(seed): DICE.seed(seed)
+        CALLS, DICE, OTHER = [], [random.Random()], random.Random(1)
+        def seed_dice(seed):
+            for one in DICE: one.seed(seed)
         def set_seed(seed):
             import numpy as np
-            global RNG
+            global RNG, SPLIT
             CALLS.append(seed)
-            RNG = np.random.default_rng(seed)
+            RNG = np.random.Generator(np.random.PCG64(seed))
+            SPLIT = np.random.default_rng(0)
             random.seed(seed)
             seed_dice(seed)
         class World:
@@ -34,10 +36,13 @@ def test_a_seeding_function_gets_only_its_own_argument_and_global_generators_sti
         import random, utils
         utils.set_seed(42)
         utils.WORLD.seed(7)
-        def trial(_): return utils.CALLS, [one.random() for one in (random, utils.RNG, utils.DICE, utils.WORLD.rng)]
+        def trial(_):
+            seeded = random, utils.RNG, *utils.RNG.spawn(1), *utils.DICE, utils.WORLD.rng
+            return (utils.CALLS, utils.SPLIT.random(), utils.OTHER.random()), [one.random() for one in seeded]
         """
-    calls, numbers = zip(*Cluster(url).map(imported("trials", text).trial, range(2)), strict=True)
-    assert calls == ([42, 7], [42, 7]) and len({*numbers[0], *numbers[1]}) == 8
+    trial = imported("trials", text).trial
+    fixed, numbers = zip(*Cluster(url).map(trial, range(2)), strict=True)
+    assert fixed == (trial(0)[0],) * 2 and len({*numbers[0], *numbers[1]}) == 10
 
 
 TAX = """

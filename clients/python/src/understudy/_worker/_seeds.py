@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import ast
 import contextlib
+import dis
 import functools
+import itertools
 import os
 import sys
 from collections.abc import Iterator
-from types import CodeType
+from types import CodeType, FunctionType, MethodType
 from typing import Any
 
 from ._compiled import code_cache
-from ._guard import LeftOut
+from ._guard import LeftOut, is_library_file
 
 #: Functions that seed a generator, and those that make one.
 SEEDING_CALLS = (
@@ -25,57 +27,107 @@ SEEDING_CALLS = (
     "set_seed",
 )
 GENERATOR_CALLS = ("Random", "RandomState", "default_rng")
-#: Only their functions get a seed from us. Of any other function, only its own calls of them are repeated.
+#: Only their functions get a seed from us.
 SEEDED_PACKAGES = ("random", "numpy", "torch", "tensorflow", "keras", "cupy", "faker")
 SEED_VARIABLE = "__understudy_seed__"
+#: The most objects that are searched for generators, and the most in one container.
+SEARCHED_OBJECTS = 2_000
+SEARCHED_ITEMS = 256
 
 
-def renew_seeds(text: bytes, variables: dict[str, Any], callers: tuple[Any, ...] = ()) -> None:
-    """Those at the top of the module with this text and these variables, or in the last function of `callers`."""
-    first_line = callers[-1].__code__.co_firstlineno if callers else 0
-    imports, seedings = code_cache.get((text, first_line), functools.partial(compiled_seedings, text, first_line))
-    own: dict[str, Any] = {name: sys.modules[module] for name, module in imports.items() if module in sys.modules}
-    if callers and hasattr(callers[-1], "__self__"):
-        own[callers[-1].__code__.co_varnames[0]] = callers[-1].__self__
-    for callee, statement in seedings:
+def renew_seeds(text: bytes, variables: dict[str, Any]) -> None:
+    """Those at the top of the module with this text and these variables."""
+    for callee, statement in code_cache.get(text, functools.partial(compiled_seedings, text)):
         with contextlib.suppress(Exception, LeftOut):
-            called = eval(callee, variables, own)
-            module = getattr(called, "__module__", None) or type(called.__self__).__module__
-            if module.partition(".")[0] in SEEDED_PACKAGES:
-                own[SEED_VARIABLE] = int.from_bytes(os.urandom(4), "little") >> 1
-                exec(statement, variables, own)
+            called = eval(callee, variables)
+            if is_of_seeded_package(called):
+                exec(statement, variables, {SEED_VARIABLE: new_seed()})
+            else:
+                renew_generators_of(called)
+
+
+def new_seed() -> int:
+    return int.from_bytes(os.urandom(4), "little") >> 1
+
+
+def is_of_seeded_package(called: Any) -> bool:
+    module = getattr(called, "__module__", None) or type(getattr(called, "__self__", None)).__module__
+    return module.partition(".")[0] in SEEDED_PACKAGES
+
+
+def renew_generators_of(function: Any) -> None:
+    """Follows the variables, attributes and functions that it names, without calling it."""
+    found: list[tuple[Any, frozenset[str]]] = [(function, frozenset())]
+    seen = set()
+    for value, names in itertools.islice(found, SEARCHED_OBJECTS):
+        if (id(value), names) in seen:
+            continue
+        seen.add((id(value), names))
+        with contextlib.suppress(Exception):
+            if renew(value):
                 continue
-            called = getattr(called, "__wrapped__", called)
-            if called not in callers:
-                inner = called.__globals__
-                renew_seeds(inner["__loader__"].get_data(inner["__file__"]), inner, (*callers, called))
+            inner: Any = getattr(value, "__wrapped__", value) if callable(value) else None
+            if type(inner) in (FunctionType, MethodType):
+                if is_library_file(inner.__code__.co_filename) and inner.__name__ not in SEEDING_CALLS:
+                    continue
+                names = code_cache.get(inner.__code__, functools.partial(seeded_names, inner.__code__))
+                members = [inner.__globals__.get(name, sys.modules.get(name)) for name in names]
+                members.append(getattr(value, "__self__", None))
+            elif type(value) in (dict, list, tuple):
+                members = list(itertools.islice(value.values() if type(value) is dict else value, SEARCHED_ITEMS))
+            else:
+                members = [getattr(value, name, None) for name in names]
+            found += [(member, names) for member in members if member is not None]
 
 
-def compiled_seedings(text: bytes, first_line: int) -> tuple[dict[str, str], list[tuple[CodeType, CodeType]]]:
-    """The modules that functions import, by their variables. For each seeding, what it calls, and the new statement."""
-    tree = ast.parse(text)
-    statements = list(statements_run(tree, first_line))
-    shared = [name for one in statements if isinstance(one, ast.Global) for name in one.names] if first_line else []
-    imports, seedings = {}, []
-    for statement in statements:
-        if isinstance(statement, ast.Import) and statement.col_offset:
-            imports.update({one.asname or one.name: one.name for one in statement.names})
-        if is_seeding(statement, shared):
-            call = statement.value
-            call.args, call.keywords = [ast.Name(SEED_VARIABLE, ast.Load())], []
-            body = [ast.Global(shared), statement] if shared else [statement]
-            again = ast.fix_missing_locations(ast.Module(body, []))
-            seedings.append((compile(ast.Expression(call.func), "<seed>", "eval"), compile(again, "<seed>", "exec")))
-    return imports, seedings
+def renew(value: Any) -> bool:
+    """Returns true for a generator, and for a library's function that seeds one."""
+    random, numpy = sys.modules.get("random"), sys.modules.get("numpy.random")
+    if random and isinstance(value, random.Random):
+        random.Random.seed(value, new_seed())
+    elif numpy and isinstance(value, numpy.RandomState):
+        numpy.RandomState.seed(value, new_seed())
+    elif numpy and isinstance(value, numpy.Generator):
+        # Its state alone would leave `spawn` as it was.
+        value.bit_generator.__init__(new_seed())
+    elif type(value).__module__.startswith("numba."):
+        # Compiled functions have generators of their own.
+        numba = sys.modules["numba._helperlib"]
+        for state in (numba.rnd_get_np_state_ptr(), numba.rnd_get_py_state_ptr()):
+            numba.rnd_seed(state, new_seed())
+    elif callable(value) and getattr(value, "__name__", "") in SEEDING_CALLS and is_of_seeded_package(value):
+        value(new_seed())
+    else:
+        return False
+    return True
 
 
-def statements_run(tree: ast.Module, first_line: int) -> Iterator[Any]:
-    """Those of the function in this line, or else of the top, and of the module's functions that they call."""
+def seeded_names(code: CodeType) -> frozenset[str]:
+    """All that the code names, but for a generator with a seed of its own, as in `SPLIT = default_rng(0)`."""
+    steps = [one for one in dis.get_instructions(code) if one.opname.startswith(("LOAD", "STORE"))]
+    fixed = set()
+    for index in range(len(steps) - 2):
+        maker, seed, target = steps[index : index + 3]
+        if maker.argval in GENERATOR_CALLS and type(seed.argval) is int and target.opname == "STORE_GLOBAL":
+            fixed.add(target.argval)
+    return frozenset(code.co_names) - fixed
+
+
+def compiled_seedings(text: bytes) -> list[tuple[CodeType, CodeType]]:
+    """For each seeding, what it calls, and the statement with a new seed."""
+    seedings = []
+    for statement in seeding_statements(ast.parse(text)):
+        call = statement.value
+        call.args, call.keywords = [ast.Name(SEED_VARIABLE, ast.Load())], []
+        again = ast.fix_missing_locations(ast.Module([statement], []))
+        seedings.append((compile(ast.Expression(call.func), "<seed>", "eval"), compile(again, "<seed>", "exec")))
+    return seedings
+
+
+def seeding_statements(tree: ast.Module) -> Iterator[Any]:
+    """Those of the top, and of the functions of the module that it calls."""
     functions = {one.name: one for one in tree.body if isinstance(one, ast.FunctionDef)}
-    waiting: list[Any] = [] if first_line else list(tree.body)
-    for one in ast.walk(tree) if first_line else ():
-        if isinstance(one, ast.FunctionDef) and one.lineno - len(one.decorator_list) == first_line:
-            waiting += one.body
+    waiting: list[Any] = list(tree.body)
     while waiting:
         node = waiting.pop()
         if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
@@ -85,18 +137,11 @@ def statements_run(tree: ast.Module, first_line: int) -> Iterator[Any]:
             continue
         waiting += [one for field in ("body", "orelse", "finalbody") for one in getattr(node, field, ())]
         call = getattr(node, "value", None)
-        if isinstance(call, ast.Call) and isinstance(call.func, ast.Name) and call.func.id in functions:
-            waiting += functions.pop(call.func.id).body
-        yield node
-
-
-def is_seeding(statement: ast.stmt, shared: list[str]) -> bool:
-    """`shared` are the variables that a function has declared as `global`."""
-    call = getattr(statement, "value", None)
-    if not isinstance(call, ast.Call):
-        return False
-    name = getattr(call.func, "id", getattr(call.func, "attr", ""))
-    if isinstance(statement, ast.Assign):
-        target = statement.targets[0]
-        return name in GENERATOR_CALLS and (isinstance(target, ast.Attribute) or getattr(target, "id", "") in shared)
-    return isinstance(statement, ast.Expr) and name in SEEDING_CALLS
+        if not isinstance(call, ast.Call):
+            continue
+        name = getattr(call.func, "id", getattr(call.func, "attr", ""))
+        if isinstance(call.func, ast.Name) and name in functions:
+            waiting += functions.pop(name).body
+        is_of_other = isinstance(node, ast.Assign) and isinstance(node.targets[0], ast.Attribute)
+        if (isinstance(node, ast.Expr) and name in SEEDING_CALLS) or (is_of_other and name in GENERATOR_CALLS):
+            yield node
