@@ -53,17 +53,26 @@ TAX = """
 
 
 @pytest.mark.parametrize(
-    "body", ["return 100 + tax.RATE", "return prices.GROSS", "from . import tax; return 100 + tax.RATE"]
+    "body",
+    ["return 100 + tax.RATE", "return prices.GROSS", "return lazy.gross()", "from . import tax; return 100 + tax.RATE"],
 )
 def test_a_helper_that_the_function_needs_is_imported_without_the_guard(url, tmp_path, body):
     write("shop/tax.py", TAX)
     write("shop/prices.py", "from .tax import RATE\nGROSS = 100 + RATE")
     write("shop/fresh.py", f"open({str(tmp_path / 'kept')!r}, 'w').close()")
+    write("shop/lazy.py", "def gross():\n    from .tax import RATE\n    return 100 + RATE")
     write("shop/__init__.py", "")
-    module = imported("shop.model", f"from . import tax, prices, fresh\ndef gross(): {body}")
+    module = imported("shop.model", f"from . import tax, prices, lazy, fresh\ndef gross(): {body}")
     write("kept", "result")
     assert Cluster(url).submit(module.gross).result() == 119
     assert Path("kept").read_text() == "result"
+
+
+def test_an_import_in_the_function_leaves_its_package_guarded(url, tmp_path):
+    write("shop/__init__.py", f"open({str(tmp_path / 'kept')!r}, 'w').close()")
+    module = imported("shop.model", "def one(): import json; return 1")
+    write("kept", "result")
+    assert Cluster(url).submit(module.one).result() == 1 and Path("kept").read_text() == "result"
 
 
 def test_a_job_says_that_a_module_has_caught_the_guard(url):

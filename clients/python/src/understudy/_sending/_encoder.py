@@ -25,7 +25,7 @@ from ._caller import is_package_name
 from ._function import Function
 from ._generators import is_generator
 from ._maps import writable_map_of
-from ._module_top import imported_with
+from ._module_top import helpers_of
 from ._modules import OwnCode, OwnModules
 from ._parts import NamingPickler, Parts, separated
 from ._pickles import PROTOCOL, RESULT_FILE, pickled
@@ -179,12 +179,7 @@ class Encoder:
     def _helpers(self, used: frozenset[str], code: OwnCode) -> list[str]:
         """The user's modules that the job imports even without the top."""
         if used not in self._known_helpers:
-            uses = self._pickler.uses
-            # `from package import module` in the function, also with a relative name.
-            package = self.function.module.rpartition(".")[0]
-            above = [*uses.imports, *(f"{package}.{name}".strip(".") for name in uses.imports)]
-            inner = [f"{module}.{name}" for module in above for name in uses.names]
-            self._known_helpers[used] = imported_with([*used, *inner], code, self.function.module)
+            self._known_helpers[used] = helpers_of(self.function.module, used, self._pickler.uses, code)
         return self._known_helpers[used]
 
     def _top_line(self, parts: Parts) -> str:

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from importlib.machinery import SourceFileLoader
 
 from ._module_files import imported_text
-from ._modules import OwnCode, module_name
+from ._modules import OwnCode, Uses, module_name
 
 #: Importing them sets up nothing for other code.
 _PLAIN_PACKAGES = sys.stdlib_module_names | {"numpy", "pandas", "scipy", "understudy"}
@@ -42,24 +42,30 @@ def top_to_run(name: str) -> Top | None:
     return tops[-1] if any(top.may_have_effects for top in tops) else None
 
 
-def imported_with(names: Iterable[str], code: OwnCode, own_module: str) -> list[str]:
-    """The user's modules that an import of these runs, apart from the function's own."""
+def helpers_of(own_module: str, used: Iterable[str], sent: Uses, code: OwnCode) -> list[str]:
+    """The other modules of the user that unpickling or the sent code may import, and all that these may import."""
     files = {module_name(path): (path, text) for one in code.packages.values() for path, text in one.sources.items()}
-    found, waiting = {own_module}, list(names)
+    found, waiting = {own_module}, list(used)
+    # `from package import module` in the sent code, which may be relative to any package above it.
+    parents = own_module.split(".")
+    for count in range(len(parents)):
+        for imported in sent.imports:
+            above = ".".join([*parents[:count], imported]).rstrip(".")
+            waiting += files.keys() & {above, *(f"{above}.{name}" for name in sent.names)}
     while waiting:
         name = waiting.pop()
         if name and name not in found:
             found.add(name)
             waiting.append(name.rpartition(".")[0])
-            waiting += _imports_at_top(*files[name]) if name in files else []
+            waiting += _imports_in(*files[name]) if name in files else []
     return sorted(found.intersection(files) - {own_module})
 
 
 @functools.lru_cache(maxsize=1 << 14)
-def _imports_at_top(path: str, text: bytes) -> list[str]:
+def _imports_in(path: str, text: bytes) -> list[str]:
     package, names = path.rpartition("/")[0].replace("/", "."), []
     with contextlib.suppress(SyntaxError, ValueError, RecursionError):
-        for node in _run_at_import(ast.parse(text)):
+        for node in ast.walk(ast.parse(text)):
             if isinstance(node, ast.Import):
                 names += [one.name for one in node.names]
             elif isinstance(node, ast.ImportFrom):
