@@ -86,11 +86,14 @@ def test_exit_handlers_of_the_top_run_but_delete_nothing_outside_the_job(url, tm
     text = f"""
         import atexit, os, shutil, tempfile
         OUT = {str(tmp_path / "out")!r}
+        os.makedirs(OUT, exist_ok=True)
         def note(name, mode):
             with open(OUT + name, mode) as file: file.write("x")
         if "UNDERSTUDY_JOB" in os.environ:
-            os.makedirs(OUT, exist_ok=True)
             atexit.register(note, "/appended", "a")
+            atexit.register(os.system, f"printf x >{{OUT}}/program")
+            os.mkdir(OUT + "/own")
+            atexit.register(os.rmdir, OUT + "/own")
             atexit.register(note, "/written", "w")
             atexit.register(shutil.rmtree, OUT, ignore_errors=True)
             atexit.register(os.rmdir, tempfile.mkdtemp(dir=OUT))
@@ -100,8 +103,21 @@ def test_exit_handlers_of_the_top_run_but_delete_nothing_outside_the_job(url, tm
     jobs = Cluster(url, reuse=reuse).batch(imported("parts", text).part, range(2), chunksize=chunksize)
     jobs.results()
     found = {path.name: path.read_text() for path in Path("out").iterdir()}
-    assert found == {"0": "x", "1": "x", "written": "x", "appended": "x" * (2 // chunksize)}
+    assert found == {"0": "x", "1": "x", "written": "x", "program": "x", "appended": "x" * (2 // chunksize)}
     assert jobs[0].stderr.count("an exit handler of the module parts was stopped") == 1
+    assert "starts a program at the end of each job" in jobs[0].stderr
+
+
+def test_a_job_says_what_a_helper_overwrites_and_guards_its_exit_handler(url, tmp_path):
+    text = f"""
+        import atexit, os
+        LOG = {str(tmp_path / "log")!r}
+        open(LOG, "w").close()
+        if "UNDERSTUDY_JOB" in os.environ: atexit.register(os.remove, LOG)
+        """
+    write("config.py", text)
+    job = Cluster(url).submit(imported("model", "import config\ndef log(): return config.LOG").log)
+    assert Path(job.result()).exists() and f"the module config, whose top changes {job.result()}" in job.stderr
 
 
 @pytest.mark.parametrize(

@@ -14,8 +14,8 @@ from ._imports import import_effects
 class HandlerOfTop:
     """It is meant for the end of the program, but runs at the end of each job, whose results others still need."""
 
-    def __init__(self, function: Any) -> None:
-        self.function = function
+    def __init__(self, function: Any, module: str) -> None:
+        self.function, self.module = function, module
 
     def __eq__(self, other: object) -> bool:
         """For `atexit.unregister`."""
@@ -27,9 +27,12 @@ class HandlerOfTop:
     def __call__(self, /, *args: Any, **keywords: Any) -> None:
         with file_guard.at_exit():
             self.function(*args, **keywords)
+        said = f"understudy: an exit handler of the module {self.module}"
         if file_guard.cause:
-            said = f"an exit handler of the module {file_guard.module} was stopped on the node: {file_guard.cause}"
-            print(f'understudy: {said}; register it under `if __name__ == "__main__":`', file=sys.stderr)
+            advice = 'register it under `if __name__ == "__main__":`, or in the function if it is meant for each job'
+            print(f"{said} was stopped on the node: {file_guard.cause}; {advice}", file=sys.stderr)
+        elif file_guard.allowed:
+            print(f"{said} {file_guard.allowed}", file=sys.stderr)
 
 
 @functools.lru_cache(maxsize=1)
@@ -41,8 +44,8 @@ def watch_exit_handlers() -> None:
         if not is_library_file(frame.f_code.co_filename):
             # An idle process is killed. A handler may write a result, so it has to run within its job.
             import_effects.needs_exit = True
-            if file_guard.thread and not file_guard.is_exempt(frame):
-                handler = HandlerOfTop(function)
+            if file_guard.thread:
+                handler = HandlerOfTop(function, frame.f_globals.get("__name__", ""))
         register(handler, *args, **keywords)
         return function
 

@@ -31,7 +31,7 @@ DELETING_EVENTS = ("os.remove", "os.rmdir", "shutil.rmtree")
 TEMPORARY_EVENTS = ("tempfile.mkdtemp", "tempfile.mkstemp")
 WATCHED_EVENTS = {*DESTROYING_EVENTS, *PROGRAM_EVENTS, *TEMPORARY_EVENTS, "os.mkdir"}
 #: So many temporary files are remembered.
-PRIVATE_PATHS = 1_000
+TEMPORARY_PATHS = 1_000
 
 
 class LeftOut(BaseException):
@@ -43,16 +43,16 @@ class FileGuard:
         self.has_hook = False
         #: The one that runs a top.
         self.thread: int | None = None
-        #: The job's folders, and what the top itself has made.
+        #: The job's folders, what the top itself has made, and temporary files.
         self.own_paths: set[str] = set()
-        #: Those of them that no other job knows.
-        self.private_paths: set[str] = set()
         self.is_at_exit = False
         self.module = ""
         #: The modules that the function needs. It would import them even without the top.
         self.helpers: list[str] = []
         #: Why the guard has stepped in. A bare `except:` may have caught that.
         self.cause = ""
+        #: What it had to allow, although that may cost other jobs their files.
+        self.allowed = ""
 
     @contextlib.contextmanager
     def outside(self, folders: list[str], module: str, helpers: list[str]) -> Iterator[None]:
@@ -60,8 +60,7 @@ class FileGuard:
         if not self.has_hook:
             self.has_hook = True
             sys.addaudithook(self.on_event)
-        self.own_paths = {os.path.realpath(folder) for folder in folders if folder}
-        self.private_paths |= self.own_paths
+        self.own_paths |= {os.path.realpath(folder) for folder in folders if folder}
         self.thread, self.module, self.helpers = get_ident(), module, helpers
         try:
             yield
@@ -71,27 +70,21 @@ class FileGuard:
     @contextlib.contextmanager
     def at_exit(self) -> Iterator[None]:
         """An exit handler may write a result anywhere, so only deleting is refused."""
-        self.thread, self.is_at_exit, self.cause = get_ident(), True, ""
-        self.own_paths = set(self.private_paths)
+        self.thread, self.is_at_exit, self.cause, self.allowed = get_ident(), True, "", ""
         try:
             with contextlib.suppress(LeftOut):
                 yield
         finally:
             self.thread = None
 
-    def is_exempt(self, frame: Any) -> bool:
-        """Whether this belongs to the import of an installed module or of a helper."""
-        is_innermost = True
+    def helper_in(self, frame: Any) -> str:
+        """The helper to whose import this frame belongs."""
         while frame:
-            code, name = frame.f_code, frame.f_globals.get("__name__")
-            if code.co_name == "<module>" and code.co_filename != "<string>":
-                if name in self.helpers or (is_innermost and is_library_file(code.co_filename)):
-                    return True
-                if name == self.module:
-                    return False
-                is_innermost = False
+            name: str = frame.f_globals.get("__name__", "")
+            if frame.f_code.co_name == "<module>" and name in (self.module, *self.helpers):
+                return "" if name == self.module else name
             frame = frame.f_back
-        return False
+        return ""
 
     def refuse(self, cause: str) -> None:
         self.cause = self.cause or cause
@@ -101,28 +94,32 @@ class FileGuard:
         if event not in WATCHED_EVENTS:
             return
         if event in TEMPORARY_EVENTS:
-            if len(self.private_paths) < PRIVATE_PATHS:
-                self.private_paths.add(os.path.realpath(os.fsdecode(args[0])))
+            if len(self.own_paths) < TEMPORARY_PATHS:
+                self.own_paths.add(os.path.realpath(os.fsdecode(args[0])))
             return
         if self.thread != get_ident():
             return
         if event == "open" and (not args[2] & (os.O_WRONLY | os.O_RDWR | os.O_TRUNC) or args[2] & os.O_APPEND):
             return
         frame = sys._getframe(1)
-        if self.is_exempt(frame):
+        if is_import_of_library(frame):
             return
+        helper = self.helper_in(frame)
         if event in PROGRAM_EVENTS:
             while frame.f_back and frame.f_globals.get("__name__") in ("subprocess", "os"):
                 frame = frame.f_back
-            if not is_library_file(frame.f_code.co_filename):
+            if helper or is_library_file(frame.f_code.co_filename):
+                return
+            if not self.is_at_exit:
                 self.refuse("it starts a program")
+            self.allowed = "starts a program at the end of each job, and the node cannot see what that deletes"
             return
         for path_index, folder_index in DESTROYING_EVENTS.get(event, [(0, 2)]):
             if isinstance(args[path_index], (str, bytes, os.PathLike)):
                 folder = args[folder_index] if folder_index and folder_index < len(args) else None
-                self.check(event, os.fsdecode(args[path_index]), folder)
+                self.check(event, os.fsdecode(args[path_index]), folder, helper)
 
-    def check(self, event: str, path: str, folder: int | None) -> None:
+    def check(self, event: str, path: str, folder: int | None, helper: str) -> None:
         if folder is not None and folder >= 0:
             path = os.path.join(f"/proc/self/fd/{folder}", path)
         is_write = event in ("open", "os.truncate", "sqlite3.connect")
@@ -130,18 +127,30 @@ class FileGuard:
         above, name = os.path.split(path.rstrip("/"))
         path = os.path.realpath(path) if is_write else os.path.normpath(os.path.join(os.path.realpath(above), name))
         if not os.path.lexists(path):
-            self.own_paths.add(path)
+            if event not in DELETING_EVENTS:
+                self.own_paths.add(path)
             return
         if self.is_at_exit and event not in DELETING_EVENTS:
             return
         is_own = any(f"{path}/".startswith(f"{own}/") for own in self.own_paths)
         is_cache = "/.cache/" in path or "/__pycache__/" in path or path.endswith(".lock")
         if not is_own and not is_cache and event != "os.mkdir" and (not is_write or os.path.isfile(path)):
-            self.refuse(f"it could change {path}")
+            verb = "delete" if event in DELETING_EVENTS else "change"
+            if not helper:
+                self.refuse(f"it could {verb} {path}")
+            if event != "sqlite3.connect":
+                self.allowed = self.allowed or f"each job imports the module {helper}, whose top {verb}s {path}"
 
 
 def is_library_file(file: str) -> bool:
     return "-packages/" in file or file.startswith((os.path.dirname(os.__file__), "<frozen"))
+
+
+def is_import_of_library(frame: Any) -> bool:
+    """Whether the innermost module that is being imported is an installed one."""
+    while frame and (frame.f_code.co_name != "<module>" or frame.f_code.co_filename == "<string>"):
+        frame = frame.f_back
+    return bool(frame) and is_library_file(frame.f_code.co_filename)
 
 
 file_guard = FileGuard()

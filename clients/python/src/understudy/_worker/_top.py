@@ -59,6 +59,8 @@ class ModuleTop:
         requests = without_requests() if uses_client else contextlib.nullcontext()
         with without_output(), requests, file_guard.outside(own_folders, name, call["helpers"]), with_daemon_threads():
             self.load(last_setup_line)
+        if file_guard.allowed:
+            print(f"understudy: {file_guard.allowed}", file=sys.stderr)
         # A helper of the module may have seeded them.
         for seeded in SEEDED_MODULES:
             with contextlib.suppress(Exception):
