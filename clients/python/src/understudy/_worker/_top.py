@@ -1,7 +1,7 @@
 """Runs the top of the function's module, which the function itself travels without."""
 
 # Each call would pay for the objects of pathlib.
-# ruff: noqa: PTH109
+# ruff: noqa: PTH109, PTH123
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ import contextlib
 import importlib
 import io
 import os
-import resource
 import sys
 import threading
 import time
@@ -122,13 +121,20 @@ class ModuleTop:
         return None
 
 
+def resident_mib() -> int:
+    """An import of `resource` would hide a module of the user with that name."""
+    with contextlib.suppress(OSError), open("/proc/self/statm", "rb") as file:
+        return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE") >> 20
+    return 0
+
+
 @contextlib.contextmanager
 def reporting_cost(module: str) -> Iterator[None]:
     """A job that is killed at a limit cannot say afterwards what it was doing."""
     report("top-began", module.encode())
-    began, peak_kib = time.monotonic(), resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    began, before_mib = time.monotonic(), resident_mib()
     yield
-    growth_mib = (resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - peak_kib) >> 10
+    growth_mib = max(0, resident_mib() - before_mib)
     report("top-ended", b"%d %d" % (time.monotonic() - began, growth_mib))
 
 
