@@ -37,6 +37,7 @@ WRITES = [
     "def f(): from os import environ",
     "from dotenv import load_dotenv; load_dotenv()",
     "os.putenv(*pair[0])",
+    "def f(p, i): os.environ[p[i]] = '1'",
     "fill(os.environ, a[b])",
 ]
 

@@ -35,6 +35,7 @@ def _is_read(instructions: list[dis.Instruction]) -> bool:
         return following.opname == "STORE_NAME" and following.argval == use.argval
     if following.opname in ("LOAD_ATTR", "LOAD_METHOD"):
         return following.argval in _READING_METHODS
-    if following.opname.startswith("LOAD_"):
+    # Since Python 3.13, one instruction can load two values.
+    if following.opname.count("LOAD_") == 1:
         return last.opname == "BINARY_SUBSCR" or (last.opname == "BINARY_OP" and last.argrepr == "[]")
     return following.opname in _READING_INSTRUCTIONS
