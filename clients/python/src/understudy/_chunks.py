@@ -8,7 +8,6 @@ import os
 import time
 from collections.abc import Iterable, Iterator
 from concurrent.futures import Future, wait
-from datetime import datetime
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -16,6 +15,7 @@ from . import _chunk_files
 from ._chunk_files import ChunkFiles
 from ._errors import JobFailed
 from ._job import Job
+from ._receiving._reports import seconds_of
 
 T = TypeVar("T")
 
@@ -138,5 +138,4 @@ class Hint:
 def _is_short(attempt: dict[str, Any]) -> bool:
     if attempt.get("cpu_ms") is None or attempt["cpu_ms"] > SHORT_CPU_MS:
         return False
-    began, ended = (datetime.fromisoformat(attempt[name].removesuffix("Z")) for name in ("started_at", "finished_at"))
-    return (ended - began).total_seconds() <= SHORT_S
+    return seconds_of(attempt) <= SHORT_S

@@ -276,7 +276,7 @@ class Job(Future[T]):
         read = functools.partial(self._unpickled, is_of_exception=True)
         raised = Raised(parts, traceback, self._module or "", list(self._classes.values()), read)
         advice = self._feedback.advice_for_failure(report, traceback)
-        advice = advice or self._feedback.advice_for_limit(report, info.get("reason") or "")
+        advice = advice or self._feedback.advice_for_limit(report, info)
         advice = advice or self._feedback.advice_for_file(traceback)
         advice = advice or self._feedback.advice_for_packages((info["result"] or {}).get("error") or "")
         failure = job_failure(self, info, raised.classes, items, advice)

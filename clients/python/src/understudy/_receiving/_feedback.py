@@ -20,7 +20,7 @@ from .._files import leaves
 from .._warnings import Warner
 from .._worker._exceptions import missing_file
 from ._echo import Echo, Show, check_show
-from ._reports import Report
+from ._reports import Report, seconds_of
 
 if TYPE_CHECKING:
     from .._job import Job
@@ -39,6 +39,7 @@ SLOW_IMPORTS_JOBS = 10
 SLOW_IMPORTS_MS = 10_000
 #: A top that has taken less is not named as a cause of a failure.
 LARGE_TOP_MIB = 50
+LONG_TOP_SHARE = 0.25
 SAME_PACKAGES = 'Cluster(packages="same")'
 #: In the error of a job whose environment uv has not built.
 NOT_INSTALLED = "its packages could not be installed"
@@ -218,13 +219,14 @@ class Feedback:
         advice = f"understudy: {quoted} exists here, but the job does not have it; send it with files=[{quoted}]"
         return f'{advice}, and open it as "{_shown(PurePath(path).name)}"' if leaves(PurePath(path)) else advice
 
-    def advice_for_limit(self, report: Report, reason: str) -> str:
+    def advice_for_limit(self, report: Report, info: dict[str, Any]) -> str:
+        reason = info.get("reason")
         module = _shown(report.text("top-began"))
         cost = re.fullmatch(r"(\d+) (\d+)", report.text("top-ended"))
         # The kernel ends a process with a signal when the machine runs out of memory.
         if module and not cost and reason in ("memory", "timeout", "quiet", "signal"):
             said = "was still running, and the function had not started"
-        elif cost and reason == "timeout" and int(cost[1]):
+        elif cost and reason == "timeout" and int(cost[1]) > LONG_TOP_SHARE * seconds_of(info["attempts"][-1]):
             said = f"took {cost[1]} s of that time"
         elif cost and reason == "memory" and int(cost[2]) >= LARGE_TOP_MIB:
             said = f"took {cost[2]} MiB of that memory"

@@ -7,6 +7,7 @@ import json
 import re
 import sys
 from collections.abc import Iterable
+from datetime import datetime
 from typing import Any, get_args
 
 from .._worker._messages import Word
@@ -52,6 +53,11 @@ class Report:
 def recorded_output(info: dict[str, Any]) -> bytes:
     result = info["result"] or {}
     return base64.b64decode(result.get("output_base64") or "") or str(result.get("output") or "").encode()
+
+
+def seconds_of(attempt: dict[str, Any]) -> float:
+    began, ended = (datetime.fromisoformat(attempt[name].removesuffix("Z")) for name in ("started_at", "finished_at"))
+    return (ended - began).total_seconds()
 
 
 def known_class(module: str, name: str, own_module: str, sent: Iterable[type]) -> type[Exception] | None:
