@@ -43,6 +43,9 @@ PRINTED_BYTES = 128 << 10
 PRINTED_PARTIAL_BYTES = 16 << 10
 #: Room for the name of an attribute and its place in the pickle.
 ATTRIBUTE_BYTES = 32
+#: The three streams, and the folder that lists them.
+STANDARD_FILES = 4
+
 #: Imports are reported if they take longer than this, and than the rest of the job.
 SLOW_IMPORTS_S = 0.1
 #: So many names in the job's folder are examined for whether the call has used them.
@@ -135,10 +138,7 @@ class Call:
             check_map_copies()
             data = self.pickled_values(values, failures)
             if not failures:
-                if (
-                    imports_s > max(SLOW_IMPORTS_S, time.monotonic() - self.loaded_at)
-                    and REUSE_VARIABLE not in os.environ
-                ):
+                if imports_s > max(SLOW_IMPORTS_S, time.monotonic() - self.loaded_at) and self.would_gain_by_reuse():
                     report("slow-imports", b"%d" % (imports_s * 1000))
                 if self.note and self.call.get("reads_own_files"):
                     report("package-data", self.note.encode(errors="replace"))
@@ -153,6 +153,12 @@ class Call:
                 self.report_partial(data, failures, calls)
             self.report_failure(failures[min(failures)])
         sys.exit(1)
+
+    def would_gain_by_reuse(self) -> bool:
+        """A `workdir`, an exit handler or an open file would end the process all the same."""
+        if REUSE_VARIABLE in os.environ or not self.result_file or import_effects.needs_exit:
+            return False
+        return count_open_files() <= STANDARD_FILES
 
     def load(self) -> Any:
         """Returns the function with its first arguments and keywords, and the further arguments of each call."""

@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from ._call import Call
+from ._call import STANDARD_FILES, Call
 from ._caller import caller
 from ._compiled import code_cache
 from ._imports import flush_open_files
@@ -20,8 +20,6 @@ from ._inputs import path_of
 
 #: Tells the processes that `multiprocessing` starts anew where the call is.
 CALL_VARIABLE = "_UNDERSTUDY_CALL"
-#: The three streams, and the folder that lists them.
-STANDARD_FILES = 4
 
 
 def run(main: dict[str, Any], result_file: str, threads: int, preloaded: Any) -> None:
