@@ -123,7 +123,7 @@ def test_each_change_of_an_input_is_undone(call_folder, is_watched):
     for line in ["rm -r data", "mv data/inner other", 'mv "$PWD" ../moved', "touch data/new", "chmod 0 data/inner/1"]:
         for change in (line, "echo y >data/inner/7"):
             assert os.system(change) == 0 and after_reset() == start, line
-    with Path("data/inner/7").open("r+b") as file, mmap.mmap(file.fileno(), 0) as content:
+    with Path("data/inner/8").open("r+b") as file, mmap.mmap(file.fileno(), 0) as content:
         content[0] = 0
         assert after_reset() == start
 
