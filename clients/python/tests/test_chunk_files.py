@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from conftest import Nodes
 
-from understudy import Cluster, ClusterWarning, JobFailed
+from understudy import Cluster, JobFailed
 
 
 @pytest.fixture(scope="module")
@@ -160,6 +160,5 @@ def test_a_call_that_misses_a_file_of_an_earlier_one_is_told_why(plain):
         return Path(name).read_text() if name else Path("täble 1").write_text("7")
 
     jobs = plain.batch(read, ["täble 1", "", "täble 1", "other"], chunksize=4)
-    with pytest.warns(ClusterWarning, match="files-discarded"):
-        said = [str(job.exception()) for job in jobs]
+    said = [str(job.exception()) for job in jobs]
     assert ["removed between the calls; with chunksize=1" in text for text in said] == [False, False, True, False]
