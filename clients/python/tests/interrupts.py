@@ -9,23 +9,39 @@ from conftest import PATIENCE_S, PROGRAM
 
 from understudy import Cluster
 
+#: Raises one `KeyboardInterrupt` in the main thread as soon as the program's `is_waiting(thread)` is true.
+#: CPython sleeps through a signal that comes just before it blocks on a lock, and that is when other threads get to
+#: run. So the signal is repeated until its handler has run.
+CTRL_C = """
+import signal, threading, time
+is_interrupted = False
+
+def raise_once(number, frame):
+    global is_interrupted
+    if not is_interrupted:
+        is_interrupted = True
+        raise KeyboardInterrupt
+
+def interrupt(thread):
+    while not is_waiting(thread):
+        time.sleep(0.01)
+    while not is_interrupted:
+        signal.pthread_kill(thread, signal.SIGINT)
+        time.sleep(0.01)
+
+signal.signal(signal.SIGINT, raise_once)
+threading.Thread(target=interrupt, args=[threading.get_ident()], daemon=True).start()
+"""
 #: The signal comes when the main thread waits for a future, for Dask's queue, or in the loop of joblib.
-START = """
-import os, signal, sys, threading, time, traceback, understudy
+START = f"""
+import sys, time, traceback, understudy
 cluster = understudy.Cluster(sys.argv[1])
 nap = lambda _: time.sleep(600)
 
-def is_waiting():
-    names = [frame.name for frame in traceback.extract_stack(sys._current_frames()[threading.main_thread().ident])]
+def is_waiting(thread):
+    names = [frame.name for frame in traceback.extract_stack(sys._current_frames()[thread])]
     return cluster._open_jobs and names[-1] in ("wait", "_retrieve") and "start" not in names
-
-def interrupt():
-    while not is_waiting():
-        time.sleep(0.01)
-    signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
-
-signal.signal(signal.SIGINT, signal.default_int_handler)
-threading.Thread(target=interrupt, daemon=True).start()
+{CTRL_C}
 """
 
 

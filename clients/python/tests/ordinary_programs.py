@@ -3,6 +3,7 @@
 import dataclasses
 
 import small_project
+from interrupts import CTRL_C
 
 
 @dataclasses.dataclass
@@ -29,19 +30,15 @@ class Program:
 DISCARDED = Difference("a call runs in a folder of its own, on another machine", said="[files-discarded]")
 CONTINUES = Difference("jobs outlast the program that has submitted them", said="unfinished jobs continue")
 #: Ctrl-C comes as soon as the main thread waits for a result. The calls last longer than that.
-INTERRUPTED = """
-import signal, sys, threading, time, traceback
+INTERRUPTED = f"""
+import sys, time, traceback
 def is_waiting(thread):
     frames = [frame.f_code for frame, _ in traceback.walk_stack(sys._current_frames()[thread])]
     waits = ("result", "exception", "as_completed", "queue_get")
     return frames[0].co_name == "wait" and any(code.co_name in waits for code in frames)
-def interrupt(thread):
-    while not is_waiting(thread):
-        time.sleep(0.01)
-    signal.pthread_kill(thread, signal.SIGINT)
-threading.Thread(target=interrupt, args=[threading.get_ident()], daemon=True).start()
+{CTRL_C}
 try:
-    {}
+    {{}}
 except KeyboardInterrupt:
     print("interrupted")
 """
