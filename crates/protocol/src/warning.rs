@@ -54,6 +54,10 @@ codes! {
     MixedResults "mixed-results",
     /// The final job of a batch has succeeded without the results that are retried.
     StaleFinal "stale-final",
+    /// Jobs outside a retried batch have failed because of it, and are not retried with it.
+    FailedDependents "failed-dependents",
+    /// A job takes its inputs from several jobs whose results have the same name.
+    SameOutput "same-output",
     /// A requeued job has no folder in which a checkpoint would stay.
     RequeueLosesFiles "requeue-loses-files",
     /// A job of a schedule is made by hand while the previous one is open.
@@ -108,6 +112,10 @@ codes! {
     TableCell "table-cell",
     /// A name selects jobs of several batches.
     SeveralBatches "several-batches",
+    /// A name means a job that did not succeed together with a later one.
+    NameReused "name-reused",
+    /// `--name` has the name of a schedule, and does not select its jobs.
+    ScheduleName "schedule-name",
     /// A script cancels jobs of other users by a filter, or a name means only their jobs.
     OtherUsers "other-users",
     /// A name is also a part of an id, and is read as that.
