@@ -15,11 +15,11 @@ use error::sentence;
 pub use forward_proxy::ForwardProxy;
 use refusal::{PROXY_LOGIN, is_gateway_error, problem_of};
 pub use request::ApiRequest;
+use text::safe;
 use unknown_outcome::UnknownOutcome;
 
 use crate::progress;
 use crate::proxy::goes_by_node;
-use crate::text::safe;
 use crate::tls::{self, Authorities};
 
 /// Time limit for connecting to a node, after which the next one is tried.

@@ -15,12 +15,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use protocol::people::{Grant, SecretHash};
 use serde::{Deserialize, Serialize};
+use text::safe;
 use tokio::time::{Instant, sleep};
 
 use crate::client::{PATIENCE, root_cause};
 use crate::neighbour::read_body;
 use crate::secret::{hash, random};
-use crate::text::safe;
 use crate::tls::{self, Authority};
 
 /// Where a node takes applications. It needs no token.

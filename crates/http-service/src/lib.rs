@@ -32,7 +32,6 @@ mod security;
 mod server;
 mod service;
 mod stop;
-mod text;
 mod text_file;
 mod tls;
 mod token;

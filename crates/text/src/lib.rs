@@ -7,12 +7,14 @@
 extern crate alloc;
 
 pub mod file;
+mod safe;
 mod size;
 pub mod terminal;
 mod time;
 mod values;
 mod words;
 
+pub use safe::safe;
 pub use size::{exact_size, parse_bytes, text_of_bytes};
 pub use terminal::plain_text;
 pub use time::{month_of, parse_month, parse_time, text_of_month, text_of_time};

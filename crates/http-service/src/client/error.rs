@@ -4,8 +4,7 @@ use std::net::IpAddr;
 
 use api_types::{Problem, ProblemKind};
 use reqwest::Url;
-
-use crate::text::safe;
+use text::safe;
 
 /// Beginning of the system's error for a port at which nothing listens.
 const REFUSED: &str = "Connection refused";

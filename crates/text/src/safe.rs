@@ -1,5 +1,8 @@
 //! Text from other programs.
 
+use alloc::string::String;
+use alloc::vec;
+
 /// Makes text safe for terminals and logs: control characters become visible escapes.
 #[must_use]
 pub fn safe(text: &str) -> String {
