@@ -3,9 +3,9 @@
 pub(crate) mod after;
 pub mod cache;
 pub(crate) mod client_fields;
-pub(crate) mod each;
 pub(crate) mod environment;
 pub mod files;
+pub(crate) mod items;
 pub(crate) mod job_options;
 pub(crate) mod packages;
 pub mod script_name;
@@ -13,5 +13,3 @@ pub(crate) mod shell_text;
 pub(crate) mod start_times;
 pub(crate) mod stdin;
 pub(crate) mod webhook;
-
-pub(crate) use api_types::csv;

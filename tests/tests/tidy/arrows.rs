@@ -31,10 +31,21 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
     // No package of the server: a change there would compile the whole client again.
     (
         "client-cli",
-        &["api-types", "calendar", "file-store", "http-service", "protocol", "slurm", "system", "text"],
+        &[
+            "api-types",
+            "calendar",
+            "each",
+            "file-store",
+            "http-service",
+            "protocol",
+            "slurm",
+            "system",
+            "text",
+        ],
     ),
-    ("client-web", &["api-types", "http-service", "logdb", "protocol", "text"]),
+    ("client-web", &["api-types", "each", "http-service", "logdb", "protocol", "text"]),
     ("consensus", &[]),
+    ("each", &["api-types", "protocol", "text"]),
     ("executor", &["chunk", "file-store", "protocol", "system", "text", "worker"]),
     ("file-store", &["file-policy", "protocol", "system", "text"]),
     ("file-policy", &["protocol"]),

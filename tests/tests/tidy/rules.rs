@@ -14,7 +14,7 @@ use crate::arrows::ARROWS;
 const NO_STD_PACKAGES: &[&str] = &["file-policy", "master", "protocol", "text", "worker"];
 
 /// Packages with the same restriction whose libraries need the standard library.
-const PURE_PACKAGES: &[&str] = &["chunk", "node-core", "consensus", "simulator", "slurm"];
+const PURE_PACKAGES: &[&str] = &["chunk", "each", "node-core", "consensus", "simulator", "slurm"];
 
 /// Names that pure packages must not use: access to the outside, and anything that differs between two runs with the same input.
 const WORLDLY: &[&str] = &[

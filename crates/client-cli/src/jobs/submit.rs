@@ -4,12 +4,12 @@ use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
 use api_types::{
-    AcceptedBatch, Answer, Job, JobFields, Packages, ProblemKind, StandardInput, Status, text_or_base64,
-    to_json,
+    AcceptedBatch, Answer, Job, JobFields, ProblemKind, StandardInput, Status, text_or_base64, to_json,
 };
 use clap::Args;
+use each::chunks::{self, ChunkSize};
 use protocol::WarningCode;
-use protocol::limits::{BATCH_NAME_BYTES, PAYLOAD_BYTES};
+use protocol::limits::PAYLOAD_BYTES;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
@@ -17,18 +17,15 @@ use crate::client::Client;
 use crate::exit::{Failure, Outcome};
 use crate::submission::after::blocked_notice;
 use crate::submission::cache::answer_notice;
-use crate::submission::each::chunks::{self, ChunkSize};
 use crate::submission::files::{current_folder, inputs, read_script};
 use crate::submission::job_options::JobOptions;
 use crate::submission::start_times::start_notice;
 use crate::submission::stdin::{self, Source};
 use crate::submission::webhook::CalledPer;
-use crate::submission::{client_fields, each, environment, packages, script_name, shell_text};
+use crate::submission::{client_fields, environment, items, packages, script_name, shell_text};
 use crate::warnings;
 use crate::{client, notes, output};
 
-/// The level from which a backslash in `outputs` escapes the next character.
-const ESCAPES_LEVEL: u16 = 3;
 /// Classes whose programs read the job's standard input.
 const STDIN_CLASSES: [&str; 2] = ["sh", "python"];
 
@@ -41,7 +38,7 @@ pub struct SubmitFlags {
     #[arg(long, value_name = "FILE", help_heading = "Work")]
     each: Option<PathBuf>,
     #[command(flatten)]
-    format: each::FormatFlags,
+    format: items::FormatFlags,
     /// With --each: run up to N lines in one job, which is faster for short commands; auto chooses N
     #[arg(long, value_name = "N", requires = "each", help_heading = "Work")]
     chunk: Option<ChunkSize>,
@@ -49,7 +46,7 @@ pub struct SubmitFlags {
     #[arg(long, requires = "each", help_heading = "Work")]
     print_batch: bool,
     #[command(flatten)]
-    placeholders: each::PlaceholderFlags,
+    replace: items::ReplaceFlags,
     /// With --each: call the webhook for each job, or once for the batch [default: batch with --webhook-form, else job]
     #[arg(long, value_name = "UNIT", requires = "each", requires = "webhook", help_heading = "Webhooks")]
     webhook_per: Option<CalledPer>,
@@ -86,10 +83,7 @@ pub(crate) async fn run(client: &Client, mut flags: SubmitFlags) -> Outcome {
         print_hint(&flags.job);
         return client.print(&job, |job| output::line(&output::safe(&job.id)).map(|()| print_start(job)));
     };
-    let items = each::read(file, &flags.format).await?;
-    if flags.chunk.is_none() {
-        items.check_without_chunks(file)?;
-    }
+    let items = items::read(file, &flags.format, flags.chunk.is_some()).await?;
     let accepted = submit_each(client, &mut flags, &items).await?;
     print_hint(&flags.job);
     client.print(&accepted, |AcceptedBatch { batch, ids, .. }| {
@@ -144,7 +138,8 @@ async fn submit_each(
     submission: &mut SubmitFlags,
     items: &each::Items,
 ) -> Result<Answer<AcceptedBatch>, Failure> {
-    let has_placeholder = |field: &Value| each::has_placeholder(field, items, &submission.placeholders);
+    let placeholders = submission.replace.placeholders();
+    let has_placeholder = |field: &Value| each::has_placeholder(field, items, &placeholders);
     let own_inputs = submission.job.options.files.take_inputs(|path| has_placeholder(&json!(path)));
     let flags = &submission.job;
     let mut job = flags.with_files()?;
@@ -155,7 +150,8 @@ async fn submit_each(
     let mut packing = None;
     if let Some(size) = submission.chunk {
         chunks::check(&job)?;
-        packing = Some(size.resolve(client, items.count(), has_key).await?);
+        let status: Status = client.get("/api/v1/status").await?;
+        packing = Some(size.resolve(&status, items.count(), has_key)?);
     }
     flags.options.after.add_to(client, &mut job).await?;
     job.payload = flags.payload()?.map(String::from);
@@ -175,11 +171,12 @@ async fn submit_each(
     {
         packages::ignored::warn_of(&path.to_string_lossy());
     }
-    let mut batch = empty_batch(flags, job.packages.take(), of_batch);
+    let packages = job.packages.take().map(|packages| json!(packages));
+    let mut batch = each::empty_batch(flags.options.work.name.as_deref(), packages, of_batch);
     let job = to_json(&job).as_object().cloned().unwrap_or_default();
-    let mut jobs = each::Jobs::new(job, script, items, &submission.placeholders)?;
+    let mut jobs = items::with_warnings(|found| each::Jobs::new(job, script, items, &placeholders, found))?;
     if !own_inputs.is_empty() {
-        jobs.add_inputs(client, own_inputs, &flags.options.files.exclude).await?;
+        items::add_inputs(client, &mut jobs, own_inputs, &flags.options.files.exclude).await?;
     }
     let mut older = None;
     if let Some(packing) = packing {
@@ -188,7 +185,7 @@ async fn submit_each(
         batch = jobs.in_batch(batch, jobs.need_escapes() && reads_escapes(client).await)?;
         older = if has_key { jobs.as_older(&batch)? } else { None };
     }
-    each::add_exclude(&mut batch, &exclude);
+    items::add_exclude(&mut batch, &exclude);
     if let Some(id) = workdir_id {
         current_folder::add_id(&mut batch, &id);
     }
@@ -199,21 +196,6 @@ async fn submit_each(
         notes::print("the webhook is called for each job; with --webhook-per batch once for all");
     }
     Ok(response)
-}
-
-/// A batch without its jobs. It has their packages once, and without placeholders.
-fn empty_batch(flags: &JobFlags, packages: Option<Packages>, webhooks: Option<Value>) -> Value {
-    let mut batch = json!({"jobs": []});
-    if let Some(name) = &flags.options.work.name {
-        batch["name"] = json!(batch_name(name));
-    }
-    if let Some(packages) = packages {
-        batch["common"] = json!({"packages": packages});
-    }
-    if let Some(webhooks) = webhooks {
-        batch["webhook"] = webhooks;
-    }
-    batch
 }
 
 /// The field of a job that holds this file.
@@ -227,17 +209,7 @@ fn payload_of_script(path: &Path) -> Result<Map<String, Value>, Failure> {
 
 /// Returns false if a node may be so old that a backslash in `outputs` is a part of the name.
 async fn reads_escapes(client: &Client) -> bool {
-    !client.get::<Status>("/api/v1/status").await.is_ok_and(|status| status.level < ESCAPES_LEVEL)
-}
-
-/// The name of a batch whose jobs have this name, which may be longer.
-fn batch_name(name: &str) -> String {
-    let printable = name.chars().filter(|c| !c.is_control());
-    let ends = printable.scan(0, |bytes, c| {
-        *bytes += c.len_utf8();
-        Some((*bytes, c))
-    });
-    ends.take_while(|(bytes, _)| *bytes <= BATCH_NAME_BYTES).map(|(_, c)| c).collect()
+    !client.get::<Status>("/api/v1/status").await.is_ok_and(|status| status.level < each::ESCAPES_LEVEL)
 }
 
 impl JobFlags {
@@ -511,12 +483,6 @@ mod tests {
         assert!(Line::try_parse_from(["x", "sh", "--at", at, "--in", "1s"]).is_err());
         let cache = |flag| Line::parse_from(["x", flag, "sh"]).words.fields().cache.unwrap();
         assert_eq!([cache("--cache"), cache("--cache=1h")], [json!(true), json!("1h")]);
-    }
-
-    #[test]
-    fn a_batch_has_the_name_of_its_jobs_as_far_as_it_may() {
-        assert_eq!(batch_name("import {}\n"), "import {}");
-        assert_eq!(batch_name(&"ä".repeat(101)), "ä".repeat(100));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use api_types::JobFields;
 use protocol::WarningCode;
 use protocol::submit::PACKAGES_VARIABLE;
 
-use super::{client_fields, each};
+use super::client_fields;
 use crate::output::safe;
 use crate::warnings;
 pub(crate) use packages::checksum;

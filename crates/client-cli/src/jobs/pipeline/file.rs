@@ -9,6 +9,7 @@ use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 
 use calendar::{Cron, Zone, split_zone};
+use each::StepShell;
 use protocol::WarningCode;
 use protocol::limits::{JSON_BODY_BYTES, PIPELINE_STEPS};
 use protocol::submit::{self, suggestion};
@@ -24,7 +25,6 @@ use super::step::{Fields, Step};
 use crate::exit::{Exit, Failure};
 use crate::output::safe;
 use crate::submission::client_fields;
-use crate::submission::each::{self, StepShell};
 use crate::submission::files::inputs::{self, Input, Uploads};
 use crate::warnings;
 use crate::yaml::{self, Content, Entry, Extras, Node};

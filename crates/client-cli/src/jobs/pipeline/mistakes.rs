@@ -9,7 +9,6 @@ use protocol::stored_file::overlap;
 use serde_json::Value;
 
 use super::step::{Fields, Step};
-use crate::submission::each;
 
 /// No program runs in less memory.
 const LEAST_MEMORY_BYTES: u64 = 1 << 20;

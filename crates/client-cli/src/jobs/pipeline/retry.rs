@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::{Batch, Job};
+use each::StepShell;
 use protocol::WarningCode;
 use protocol::item;
 use protocol::stored_file::overlap;
@@ -16,7 +17,6 @@ use crate::jobs::selection::Filters;
 use crate::jobs::{batch, results};
 use crate::lookup::parse_id;
 use crate::output::safe;
-use crate::submission::each::{self, StepShell};
 use crate::warnings;
 
 /// Fields beside `files` whose change gives other results.

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use api_types::Schedule;
+use each::json_bytes;
 use protocol::WarningCode;
 use protocol::limits::BATCH_BODY_BYTES;
 use protocol::workdir_id::{FIELD, FileSystem, SeenFolder, WorkdirId};
@@ -10,7 +11,6 @@ use serde_json::{Value, json};
 use system::FolderFacts;
 
 use crate::output::safe;
-use crate::submission::each::json_bytes;
 use crate::warnings;
 
 /// The current folder as the shell names it. Behind a symbolic link or a mount, the real path may not exist on other nodes.

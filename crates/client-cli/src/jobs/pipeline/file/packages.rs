@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use api_types::to_json;
+use each::json_bytes;
 use protocol::limits::JSON_BODY_BYTES;
 use protocol::packages::{FIELD, SHORTER};
 use protocol::{WarningCode, submit};
@@ -10,7 +11,6 @@ use serde_json::{Value, json};
 
 use super::super::step::Fields;
 use super::{FieldWarning, PipelineFile, with_home};
-use crate::submission::each::json_bytes;
 use crate::submission::packages::{self, ignored};
 use crate::yaml::{Content, Entry};
 

@@ -2,8 +2,9 @@
 
 #![expect(clippy::float_arithmetic, reason = "sums of cells decide only about a warning")]
 
+use api_types::csv::{self, Row};
+
 use super::table::Table;
-use crate::submission::csv::{self, Row};
 
 /// Most rows that get a warning of their own.
 const NAMED_ROWS: usize = 5;

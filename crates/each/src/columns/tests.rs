@@ -8,7 +8,7 @@ use super::*;
 
 fn made_with(flags: &PlaceholderFlags, job: &Value, table: &str) -> Result<Vec<Value>, String> {
     let items = Items::Table(Table::parse(table).unwrap());
-    let batch = batch_of(job, None, &items, flags).map_err(|failure| failure.message)?;
+    let batch = batch_of(job, None, &items, flags).map_err(|failure| failure.with_flags)?;
     Ok(batch["jobs"].as_array().unwrap().clone())
 }
 

@@ -1,8 +1,8 @@
 use fastrand::Rng;
 
 use super::*;
-use crate::submission::each::table::Table;
-use crate::submission::each::{Items, PlaceholderFlags};
+use crate::table::Table;
+use crate::{Items, PlaceholderFlags};
 
 const PARTS: PlaceholderFlags = PlaceholderFlags { replace: None, replace_parts: true };
 
@@ -11,7 +11,7 @@ fn lines<T: ToString>(lines: impl IntoIterator<Item = T>) -> Items {
 }
 
 fn jobs<'a>(job: &Value, items: &'a Items) -> Jobs<'a> {
-    Jobs::new(job.as_object().unwrap().clone(), None, items, &PARTS).unwrap()
+    Jobs::new(job.as_object().unwrap().clone(), None, items, &PARTS, &mut Vec::new()).unwrap()
 }
 
 fn packing(size: usize) -> Packing {
@@ -19,7 +19,8 @@ fn packing(size: usize) -> Packing {
 }
 
 fn packed(job: &Value, items: &Items, packing: Packing) -> Result<Vec<Value>, String> {
-    let batch = packing.pack(&jobs(job, items), json!({"jobs": []}), 0).map_err(|refused| refused.message)?;
+    let batch =
+        packing.pack(&jobs(job, items), json!({"jobs": []}), 0).map_err(|refused| refused.with_flags)?;
     assert!(json_bytes(&batch) <= BATCH_BODY_BYTES);
     Ok(batch["jobs"].as_array().unwrap().clone())
 }
@@ -142,7 +143,7 @@ fn a_compact_plan_refuses_a_cell_as_code_too() {
     let table = Items::Table(Table::parse("program,text\nwc,a b\nsh,a b\n").unwrap());
     let jobs = jobs(&json!({"class": "sh", "payload": "{program} -c {text}"}), &table);
     let refused = Template::of(&jobs, 0, 0).and_then(|template| template.chunks(2, Format::Compact));
-    assert!(refused.unwrap_err().message.contains("line 3: {text} would be code for sh"));
+    assert!(refused.unwrap_err().with_flags.contains("line 3: {text} would be code for sh"));
 }
 
 #[test]
@@ -181,7 +182,10 @@ fn what_a_chunk_cannot_do_for_each_item_is_refused() {
         (json!({"retry": {"on": ["exit", "timeout"]}}), "--retry-on"),
     ] {
         job.as_object_mut().unwrap().entry("class").or_insert(json!("sh"));
-        assert!(check(&serde_json::from_value(job).unwrap()).unwrap_err().message.contains(named), "{named}");
+        assert!(
+            check(&serde_json::from_value(job).unwrap()).unwrap_err().with_flags.contains(named),
+            "{named}"
+        );
     }
     for (field, value, named) in [
         ("memory", json!("{#}GiB"), "placeholder in memory"),

@@ -2,11 +2,12 @@
 
 use protocol::item::PathPart;
 use serde_json::{Map, Value};
+use text::quoted;
 
 use super::columns::in_braces;
 use super::placeholders::Placeholders;
 use super::texts;
-use crate::output::quoted;
+use crate::Message;
 
 /// Fields whose texts a program gets as single words.
 const WORD_FIELDS: [&str; 3] = ["args", "env", "outputs"];
@@ -14,7 +15,7 @@ const WORD_FIELDS: [&str; 3] = ["args", "env", "outputs"];
 const PATTERN_WORDS: [&str; 10] =
     ["sed", "rg", "perl", "python", "python3", "ruby", "jq", "rename", "-regex", "=~"];
 
-pub(super) fn warning(job: &Map<String, Value>, placeholders: &Placeholders) -> Option<String> {
+pub(super) fn warning(job: &Map<String, Value>, placeholders: &Placeholders) -> Option<Message> {
     // `--replace` is the way to keep braces.
     if !placeholders.has_braces() {
         return None;
@@ -29,9 +30,10 @@ pub(super) fn warning(job: &Map<String, Value>, placeholders: &Placeholders) -> 
         found.find_map(|(_, word)| Some(format!("{{{word}}}")).filter(|used| !placeholders.are_in(used)))?;
     if placeholders.are_columns() {
         let names: Vec<&str> = placeholders.whole().collect();
-        return Some(format!("{used} is not replaced; the table has {}", names.join(", ")));
+        return Some(format!("{used} is not replaced; the table has {}", names.join(", ")).into());
     }
-    Some(format!("{used} is not replaced; {{}} is the whole line, and with --header {{NAME}} is a column"))
+    let message = Message::new(format!("{used} is not replaced; {{}} is the whole line, and "));
+    Some(message.ending("in a table {NAME} is a column", "with --header {NAME} is a column"))
 }
 
 /// The job as one would type it into a shell.
@@ -103,7 +105,7 @@ mod tests {
     use super::*;
 
     fn warning_of(job: &Value, placeholders: &Placeholders) -> String {
-        warning(job.as_object().unwrap(), placeholders).unwrap_or_default()
+        warning(job.as_object().unwrap(), placeholders).map(|message| message.with_flags).unwrap_or_default()
     }
 
     #[test]

@@ -2,13 +2,13 @@
 //! is, as with xargs, and some users want that. So this is a warning, where a script is refused.
 
 use serde_json::{Map, Value};
+use text::safe;
 
 use super::Items;
 use super::evaluators::SimpleCommand;
 use super::placeholders::Placeholders;
 use super::script::is_plain;
 use super::shell::Refusal;
-use crate::output::safe;
 
 /// The warning about the first item that would be code.
 pub(super) fn warning(

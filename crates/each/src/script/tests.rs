@@ -11,7 +11,7 @@ use super::*;
 /// A program that leaves a file behind if it runs.
 const CANARY: &str = "canary";
 
-fn filled(script: &str, line: &str) -> Result<String, Failure> {
+fn filled(script: &str, line: &str) -> Result<String, Message> {
     let placeholders = Placeholders::default();
     fill("sh", script, &placeholders, &placeholders.values(&[line], 1))
 }
@@ -84,7 +84,8 @@ fn a_line_is_one_word_wherever_it_stands() {
             ("printf %s {} | sed -n p | awk '{printf \"%s\", $0}'", "", ""),
             ("printf %s {} 2>/dev/null", "", ""),
         ] {
-            let text = filled(script, line).unwrap_or_else(|failure| panic!("{script}: {}", failure.message));
+            let text =
+                filled(script, line).unwrap_or_else(|failure| panic!("{script}: {}", failure.with_flags));
             for shell in shells() {
                 let ran = desk.run(shell, &text);
                 let printed = String::from_utf8_lossy(&ran.stdout).into_owned();
@@ -136,9 +137,9 @@ fn where_a_line_could_run_the_placeholder_is_refused_and_an_argument_is_named() 
     ] {
         let failure = filled(script, "a b").expect_err(script);
         assert!(
-            failure.message.contains("$1") || failure.message.contains("argv[1]"),
+            failure.with_flags.contains("$1") || failure.with_flags.contains("argv[1]"),
             "{script}: {}",
-            failure.message
+            failure.with_flags
         );
     }
     for script in [
@@ -153,7 +154,7 @@ fn where_a_line_could_run_the_placeholder_is_refused_and_an_argument_is_named() 
         "[[ -f {} ]]",
         "export X={}",
     ] {
-        filled(script, "a b").unwrap_or_else(|failure| panic!("{script}: {}", failure.message));
+        filled(script, "a b").unwrap_or_else(|failure| panic!("{script}: {}", failure.with_flags));
     }
 }
 

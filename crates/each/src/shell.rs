@@ -64,7 +64,7 @@ pub(super) fn syntax(script: &str) -> Syntax {
 }
 
 /// The programs that the commands of a script name, in their order.
-pub(crate) fn programs(script: &str) -> Vec<String> {
+pub fn programs(script: &str) -> Vec<String> {
     Filler::read(script, &Placeholders::of_step()).programs
 }
 

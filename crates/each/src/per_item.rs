@@ -1,92 +1,49 @@
 //! What a job of `--each` has of its line or row beside the replaced text: its own inputs, patterns in which the item is literal, and
 //! the label that lists show.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
-use api_types::{FileMetadata, InputFile, JobFields, to_json};
-use protocol::WarningCode;
+use api_types::{FileMetadata, InputFile, to_json};
 use protocol::item;
-use protocol::limits::{BATCH_BODY_BYTES, HEADERS_BYTES, LABELS};
+use protocol::limits::{HEADERS_BYTES, LABELS};
 use serde_json::{Value, json};
+use text::safe;
 
-use super::jobs::{Jobs, json_bytes, too_large};
+use super::jobs::json_bytes;
 use super::placeholders::Placeholders;
-use crate::client::Client;
-use crate::exit::Failure;
-use crate::output::safe;
-use crate::submission::files::inputs::{Input, Uploads};
-use crate::warnings;
-
-/// Less than any stored file takes in a request.
-const INPUT_BYTES: usize = 80;
+use crate::Message;
 
 /// The inputs that differ from job to job.
 #[derive(Default)]
-pub(super) struct OwnInputs {
+pub struct OwnInputs {
     /// With placeholders.
-    paths: Vec<String>,
+    pub paths: Vec<String>,
     /// By path. Many rows of a table may name one file.
-    sent: HashMap<String, SentInput>,
+    pub sent: BTreeMap<String, SentInput>,
 }
 
-/// Lists, because a map takes much memory for one entry.
-struct SentInput {
+/// The files of one path. Lists, because a map takes much memory for one entry.
+pub struct SentInput {
     files: Vec<(String, InputFile)>,
     metadata: Vec<(String, FileMetadata)>,
     /// In a request.
-    bytes: usize,
+    pub bytes: usize,
 }
 
 impl OwnInputs {
-    /// Sends the files that these paths name for the items. Nothing is sent if one is missing.
-    pub(super) async fn send(
-        client: &Client,
-        jobs: &Jobs<'_>,
-        paths: Vec<String>,
-        excluded: &[String],
-    ) -> Result<Self, Failure> {
-        if jobs.items.count() * paths.len() * INPUT_BYTES > BATCH_BODY_BYTES {
-            return Err(too_large());
-        }
-        let mut all = Vec::new();
-        for index in 0..jobs.items.count() {
-            let values = jobs.values(index);
-            all.extend(paths.iter().map(|path| jobs.placeholders.replaced(path, &values)));
-        }
-        check_paths(&all)?;
-        let mut uploads = Uploads::new(Some(client));
-        let mut sent = HashMap::<String, SentInput>::new();
-        let mut bytes = 0;
-        for path in all {
-            if !sent.contains_key(&path) {
-                let mut own = JobFields::default();
-                uploads.add(vec![Input::of(&path)?], excluded, &mut own).await?;
-                uploads.send_if_many().await?;
-                sent.insert(path.clone(), SentInput::of(own.files, own.file_metadata));
-            }
-            // Each job counts its own files, unless two paths name the same one.
-            bytes += sent[&path].bytes;
-            if bytes > BATCH_BODY_BYTES * paths.len() {
-                return Err(too_large());
-            }
-        }
-        uploads.finish().await?;
-        Ok(Self { paths, sent })
-    }
-
     pub(super) fn add_to(
         &self,
         job: &mut Value,
         placeholders: &Placeholders,
         values: &[String],
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Message> {
         for path in &self.paths {
             let path = placeholders.replaced(path, values);
             let own = &self.sent[&path];
             for (name, file) in &own.files {
                 let file = to_json(file);
                 if job["files"].get(name).is_some_and(|other| *other != file) {
-                    return Err(Failure::usage(safe(&format!(
+                    return Err(Message::new(safe(&format!(
                         "--input {path} and another input would both be {name} in the job's folder"
                     ))));
                 }
@@ -101,23 +58,11 @@ impl OwnInputs {
 }
 
 impl SentInput {
-    fn of(files: BTreeMap<String, InputFile>, metadata: BTreeMap<String, FileMetadata>) -> Self {
+    /// From the fields of a job that has only this input.
+    pub fn of(files: BTreeMap<String, InputFile>, metadata: BTreeMap<String, FileMetadata>) -> Self {
         let bytes = json_bytes(&files) + json_bytes(&metadata);
         Self { files: files.into_iter().collect(), metadata: metadata.into_iter().collect(), bytes }
     }
-}
-
-/// Refuses a missing file, and warns of the first one that gets another name.
-fn check_paths(paths: &[String]) -> Result<(), Failure> {
-    let mut renamed = None;
-    for path in paths {
-        let input = Input::of(path)?;
-        if path.starts_with('/') || path.starts_with("../") {
-            renamed.get_or_insert_with(|| format!("--input {path} is {} in the job's folder", input.name));
-        }
-    }
-    renamed.inspect(|warning| warnings::warn(WarningCode::InputRenamed, warning));
-    Ok(())
 }
 
 /// `outputs` or `input_from` of a job, in which `take[1].wav` matches only itself.

@@ -1,7 +1,7 @@
 //! Turns items into the rows and shapes of a [compact](api_types::chunk::compact) plan. A script is filled once for each shape, with
 //! holes in place of the values.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use api_types::chunk::Item;
@@ -9,9 +9,9 @@ use api_types::chunk::compact::{Encoding, Row, Weight, hole};
 use protocol::item::{LABEL, PathPart};
 
 use super::{Template, check_variable, refusal};
-use crate::exit::Failure;
-use crate::submission::each::jobs::{Payload, json_bytes};
-use crate::submission::each::script;
+use crate::Message;
+use crate::jobs::{Payload, json_bytes};
+use crate::script;
 
 /// A shape, with what is known of its size.
 pub(super) struct Shape {
@@ -23,7 +23,7 @@ pub(super) struct Shape {
 }
 
 /// Where the script of an item is.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Script {
     Common,
     Cell(usize),
@@ -32,7 +32,7 @@ enum Script {
 }
 
 /// What items with the same shape have in common.
-#[derive(PartialEq, Eq, Hash)]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     script: Script,
     has_label: bool,
@@ -43,8 +43,8 @@ pub(super) struct Shapes<'a> {
     /// For each placeholder, whether the script has it.
     in_script: Vec<bool>,
     /// The scripts with holes. `None` if there is no such script.
-    scripts: HashMap<Vec<bool>, Option<String>>,
-    known: HashMap<Key, Rc<Shape>>,
+    scripts: BTreeMap<Vec<bool>, Option<String>>,
+    known: BTreeMap<Key, Rc<Shape>>,
 }
 
 impl<'a> Shapes<'a> {
@@ -53,7 +53,7 @@ impl<'a> Shapes<'a> {
             Payload::Filled(text) => template.jobs.placeholders.each_is_in(text),
             _ => Vec::new(),
         };
-        Self { template, in_script, scripts: HashMap::new(), known: HashMap::new() }
+        Self { template, in_script, scripts: BTreeMap::new(), known: BTreeMap::new() }
     }
 
     /// The shape and the row of an item. The row does not name its shape yet.
@@ -62,7 +62,7 @@ impl<'a> Shapes<'a> {
         index: usize,
         values: &[String],
         item: &Item,
-    ) -> Result<(Rc<Shape>, Row), Failure> {
+    ) -> Result<(Rc<Shape>, Row), Message> {
         let mut row = Row { shape: 0, cells: vec![item.number.to_string()] };
         row.cells.extend_from_slice(self.template.jobs.items.cells(index));
         let script = self.script(index, values, &mut row)?;
@@ -79,7 +79,7 @@ impl<'a> Shapes<'a> {
     }
 
     /// A script that no shape can stand for becomes a further cell.
-    fn script(&mut self, index: usize, values: &[String], row: &mut Row) -> Result<Script, Failure> {
+    fn script(&mut self, index: usize, values: &[String], row: &mut Row) -> Result<Script, Message> {
         let jobs = self.template.jobs;
         let text = match &jobs.payload {
             _ if self.template.shares_script => return Ok(Script::Common),
@@ -111,7 +111,7 @@ impl<'a> Shapes<'a> {
         Ok(Script::Cell(row.cells.len() - 1))
     }
 
-    fn shape(&self, key: &Key) -> Result<Shape, Failure> {
+    fn shape(&self, key: &Key) -> Result<Shape, Message> {
         let jobs = self.template.jobs;
         let job = jobs.filled(&jobs.placeholders.holes(Encoding::Text));
         let mut item: Item = serde_json::from_value(job).map_err(|cause| refusal(&cause.to_string()))?;

@@ -1,11 +1,12 @@
 //! Puts a line in the place of placeholders in a script. It never becomes part of the program.
 
+use api_types::csv;
+use text::safe;
+
 use super::placeholders::Placeholders;
 use super::shell::Refusal;
 use super::{python, shell};
-use crate::exit::Failure;
-use crate::output;
-use crate::submission::csv;
+use crate::Message;
 
 /// The script for one line. A word that means nothing to a shell or to Python stands in the script itself, other text in a variable.
 pub(super) fn fill(
@@ -13,7 +14,7 @@ pub(super) fn fill(
     script: &str,
     placeholders: &Placeholders,
     values: &[String],
-) -> Result<String, Failure> {
+) -> Result<String, Message> {
     let plain = plain_values(class, script, placeholders, values);
     fill_with(class, script, placeholders, &plain, values, values)
 }
@@ -41,7 +42,7 @@ pub(super) fn fill_with(
     plain: &[bool],
     values: &[String],
     quoted: &[String],
-) -> Result<String, Failure> {
+) -> Result<String, Message> {
     let language = language(class, script);
     if placeholders.are_columns() {
         let mut words = values.to_vec();
@@ -56,7 +57,8 @@ pub(super) fn fill_with(
     Ok(placeholders.replaced(script, values))
 }
 
-pub(crate) fn is_shell(class: &str, script: &str) -> bool {
+/// Whether a shell runs this script.
+pub fn is_shell(class: &str, script: &str) -> bool {
     class == "sh" && language(class, script) == Language::Shell
 }
 
@@ -66,7 +68,7 @@ fn as_text(
     script: &str,
     placeholders: &Placeholders,
     values: &[String],
-) -> Result<String, Failure> {
+) -> Result<String, Message> {
     if !placeholders.are_in(script) {
         return Ok(script.to_string());
     }
@@ -155,19 +157,22 @@ pub(super) fn refused(refusal: Refusal) -> (String, &'static str) {
     }
 }
 
-fn usage(placeholders: &Placeholders, script: &str, why: &str, instead: &str) -> Failure {
+fn usage(placeholders: &Placeholders, script: &str, why: &str, instead: &str) -> Message {
     if placeholders.are_columns() {
         let used: Vec<&str> = placeholders.used_in(script).collect();
-        let (used, first) = (used.join(" or "), output::quoted(used.first().unwrap_or(&"")));
-        return Failure::usage(output::safe(&format!(
-            "--each: {used} {why}, and the cell could run as a command; end the command line with -- {first} and use {instead}"
-        )));
+        let first = used.first().unwrap_or(&"");
+        let text = format!("{} {why}, and the cell could run as a command; ", used.join(" or "));
+        return Message::new(safe(&text)).ending(
+            &safe(&format!("add {first} to the arguments and use {instead}")),
+            &safe(&format!("end the command line with -- {} and use {instead}", text::quoted(first))),
+        );
     }
     let placeholder = placeholders.line();
-    Failure::usage(format!(
-        "--each: {placeholder} {why}, and a line of the file could run as a command; use {instead}. Without {placeholder} in the job, \
-         each line is the script's first argument"
-    ))
+    let rest = format!(
+        " could run as a command; use {instead}. Without {placeholder} in the job, each line is the script's first argument"
+    );
+    let message = Message::new(format!("{placeholder} {why}, and a line"));
+    message.ending(&rest, &format!(" of the file{rest}")).of_flag("--each")
 }
 
 #[cfg(test)]

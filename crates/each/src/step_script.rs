@@ -9,17 +9,19 @@ use super::{are_in, shell};
 
 /// The key `shell`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum StepShell {
+pub enum StepShell {
     /// `sh`, or bash for a script that sets `pipefail`.
     #[default]
     Unset,
+    /// Always `sh`.
     Sh,
     /// With [`BASH_OPTIONS`].
     Bash,
 }
 
 impl StepShell {
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    /// The shell for this value of the key.
+    pub fn named(name: &str) -> Option<Self> {
         match name {
             "sh" => Some(Self::Sh),
             "bash" => Some(Self::Bash),
@@ -28,7 +30,7 @@ impl StepShell {
     }
 
     /// The shell that has made this payload, as far as another script would notice.
-    pub(crate) fn of_payload(payload: &str) -> Self {
+    pub fn of_payload(payload: &str) -> Self {
         let second_line = payload.split_once('\n').map_or("", |(_, rest)| rest);
         let is_bash = interpreter(payload) == Some("bash") && second_line.starts_with(BASH_OPTIONS);
         if is_bash { Self::Bash } else { Self::Unset }
@@ -36,11 +38,7 @@ impl StepShell {
 }
 
 /// The payload for `run` of a step with these other fields.
-pub(crate) fn script_of_step(
-    run: &str,
-    step: &Map<String, Value>,
-    shell: StepShell,
-) -> Result<String, String> {
+pub fn script_of_step(run: &str, step: &Map<String, Value>, shell: StepShell) -> Result<String, String> {
     let (class, placeholders) =
         (step.get("class").and_then(Value::as_str).unwrap_or("sh"), Placeholders::of_step());
     let used = placeholders.used_in(run).next().filter(|_| step.contains_key("each"));
@@ -62,7 +60,7 @@ pub(crate) fn script_of_step(
 }
 
 /// The same for a script for which [`is_shell`] holds. It stops at the first command that fails. A first line `#!` wins over `shell`.
-pub(crate) fn shell_script_of_step(run: &str, has_each: bool, shell: StepShell) -> Result<String, String> {
+pub fn shell_script_of_step(run: &str, has_each: bool, shell: StepShell) -> Result<String, String> {
     let placeholders = Placeholders::of_step();
     let mut script = match placeholders.used_in(run).next().filter(|_| has_each) {
         Some(used) => shell::with_references(run, &placeholders).map_err(|refusal| {
@@ -89,7 +87,7 @@ pub(crate) fn shell_script_of_step(run: &str, has_each: bool, shell: StepShell) 
 }
 
 /// What may go wrong unnoticed in the shell script of a step without `shell`.
-pub(crate) fn shell_warning(run: &str) -> Option<String> {
+pub fn shell_warning(run: &str) -> Option<String> {
     let syntax = shell::syntax(run);
     let is_posix = matches!(interpreter(run), None | Some("sh" | "dash" | "ash"));
     match syntax.of_bash.filter(|_| is_posix) {

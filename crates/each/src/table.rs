@@ -1,26 +1,27 @@
 //! Reads a table of parameters as spreadsheets save it: the names of the columns, then a row for each job.
 
 use api_types::chunk::LIST_ITEMS;
+use api_types::csv::{self, Reader, Row, SEPARATORS};
 use protocol::limits::BATCH_JOBS;
+use text::safe;
 
-use crate::output::safe;
-use crate::submission::csv::{self, Reader, Row, SEPARATORS};
+use crate::Message;
 
 /// Columns by which a table of `output --csv` is recognised.
 const RESULT_COLUMNS: [&str; 3] = ["state", "exit_code", "seconds"];
 
 /// The columns that have a name. Each row has a cell for each of them.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Table {
+pub struct Table {
     pub(super) names: Vec<String>,
     pub(super) rows: Vec<Row>,
 }
 
 impl Table {
     /// Finds the separator, and reads the table. The error names the line and the cause.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, Message> {
         if text.contains('\0') {
-            return Err("contains NUL bytes, so it is not a table: save it as CSV in UTF-8".to_string());
+            return Err(Message::new("contains NUL bytes, so it is not a table: save it as CSV in UTF-8"));
         }
         if let Some((separator, rest)) = named_separator(text) {
             return Self::with_separator(rest, separator);
@@ -35,7 +36,7 @@ impl Table {
     }
 
     /// A separator in a row of such a table mostly means that the first line is a title. A decimal comma does not.
-    fn of_one_column(text: &str) -> Result<Self, String> {
+    fn of_one_column(text: &str) -> Result<Self, Message> {
         let is_split = |Row { cells, .. }: Row| cells.len() > 1;
         let splits = |separator: &char| {
             let mut reader = Reader::new(text, *separator);
@@ -47,20 +48,21 @@ impl Table {
         Self::with_separator(text, separator.unwrap_or(';'))
     }
 
-    fn with_separator(text: &str, separator: char) -> Result<Self, String> {
+    fn with_separator(text: &str, separator: char) -> Result<Self, Message> {
         let mut reader = Reader::new(text, separator);
-        let header = Header::of(reader.row()?.ok_or("has no line")?)?;
+        let header = Header::of(reader.row()?.ok_or_else(|| Message::new("has no line"))?)?;
         let mut rows = Vec::new();
         while let Some(row) = reader.row()? {
             if rows.len() == LIST_ITEMS {
-                return Err(format!(
-                    "has more than {LIST_ITEMS} rows, which is the limit with --chunk, and {BATCH_JOBS} without: split it"
+                return Err(Message::new(format!("has more than {LIST_ITEMS} rows, ")).ending(
+                    &format!("the limit is {BATCH_JOBS}: split it"),
+                    &format!("which is the limit with --chunk, and {BATCH_JOBS} without: split it"),
                 ));
             }
             rows.push(header.named_cells(row, separator)?);
         }
         if rows.is_empty() {
-            return Err("has no row below the names of its columns".to_string());
+            return Err(Message::new("has no row below the names of its columns"));
         }
         Ok(Self { names: header.names.into_iter().filter(|name| !name.is_empty()).collect(), rows })
     }
@@ -161,7 +163,7 @@ mod tests {
     use super::*;
 
     fn cells(text: &str) -> Vec<Vec<String>> {
-        let table = Table::parse(text).unwrap_or_else(|why| panic!("{text:?}: {why}"));
+        let table = Table::parse(text).unwrap_or_else(|why| panic!("{text:?}: {why:?}"));
         [table.names].into_iter().chain(table.rows.into_iter().map(|row| row.cells)).collect()
     }
 
@@ -199,7 +201,7 @@ mod tests {
             ("\n", "has no line"),
             (&format!("a\n{}", "1\n".repeat(LIST_ITEMS + 1)), "more than 250000 rows"),
         ] {
-            let refusal = Table::parse(text).unwrap_err();
+            let refusal = Table::parse(text).unwrap_err().with_flags;
             assert!(refusal.contains(cause), "{cause}: {refusal}");
         }
     }

@@ -1,18 +1,16 @@
 //! Makes a job of each row of a table. Its cells stand in place of `{column}` or are arguments, and they are labels.
 
-use api_types::{COLUMN_PREFIX, COLUMNS_LABEL};
+use api_types::{COLUMN_PREFIX, COLUMNS_LABEL, csv};
 use protocol::WarningCode;
 use protocol::limits::{HEADERS_BYTES, LABELS};
 use protocol::submit::distance;
 use serde_json::{Map, Value, json};
+use text::safe;
 
 use super::placeholders::Placeholders;
 use super::table::Table;
 use super::{are_in, is_script, texts};
-use crate::exit::Failure;
-use crate::output::safe;
-use crate::submission::csv;
-use crate::warnings;
+use crate::{Message, Warning};
 
 /// Fields that a program gets. Without a placeholder in them, the cells are its arguments.
 const PASSED_FIELDS: [&str; 3] = ["payload", "args", "env"];
@@ -48,19 +46,19 @@ pub(super) fn prepare(
     table: &Table,
     placeholders: &Placeholders,
     has_script: bool,
-) -> Result<ColumnLabels, Failure> {
+    warnings: &mut Vec<Warning>,
+) -> Result<ColumnLabels, Message> {
     let is_passed =
         PASSED_FIELDS.iter().filter_map(|name| job.get(*name)).any(|field| are_in(placeholders, field));
     if placeholders.has_braces() {
-        check_braces(job, &table.names, is_passed)?;
+        check_braces(job, &table.names, is_passed, warnings).map_err(|refused| refused.of_flag("--each"))?;
     }
     if !is_passed {
         let has_code = has_script || (is_script(job) && job.contains_key("payload"));
         if !has_code {
             let all = safe(&placeholders.whole().collect::<Vec<_>>().join(", "));
-            return Err(Failure::usage(format!(
-                "--each: neither payload nor arguments of the job have one of {all}"
-            )));
+            let text = format!("neither payload nor arguments of the job have one of {all}");
+            return Err(Message::new(text).of_flag("--each"));
         }
         if let Some(args) = job.entry("args").or_insert_with(|| json!([])).as_array_mut() {
             args.extend(placeholders.whole().map(|placeholder| json!(placeholder)));
@@ -71,33 +69,35 @@ pub(super) fn prepare(
 }
 
 /// Refuses the job of a row whose cells are too long.
-pub(super) fn check_size(job: &Value) -> Result<(), Failure> {
+pub(super) fn check_size(job: &Value) -> Result<(), Message> {
     let limited = ["labels", "args", "env"].into_iter().filter_map(|name| job.get(name));
     let bytes: usize = limited.flat_map(texts).map(str::len).sum();
     if bytes <= HEADERS_BYTES {
         return Ok(());
     }
-    Err(Failure::usage(format!(
+    Err(Message::new(format!(
         "its cells take {bytes} bytes as labels and arguments, the limit is {HEADERS_BYTES}: put long text into a file, \
          and its name into the table"
     )))
 }
 
 /// The label of each column.
-fn labels(job: &Map<String, Value>, names: &[String]) -> Result<Vec<String>, Failure> {
+fn labels(job: &Map<String, Value>, names: &[String]) -> Result<Vec<String>, Message> {
     let own = job.get("labels").and_then(Value::as_object).cloned().unwrap_or_default();
     if let Some(name) = own.keys().find(|name| *name == COLUMNS_LABEL || name.starts_with(COLUMN_PREFIX)) {
-        return Err(Failure::usage(format!(
-            "--label {}: --header needs this name; choose another",
-            safe(name)
-        )));
+        let name = safe(name);
+        return Err(Message {
+            plain: format!("the label {name} is needed for the columns; choose another name"),
+            with_flags: format!("--label {name}: --header needs this name; choose another"),
+        });
     }
     let most = LABELS.saturating_sub(own.len() + 1);
     if names.len() > most {
-        return Err(Failure::usage(format!(
-            "--each: the table has {} columns, and the job can have only {most} more labels: remove columns",
+        let text = format!(
+            "the table has {} columns, and the job can have only {most} more labels: remove columns",
             names.len()
-        )));
+        );
+        return Err(Message::new(text).of_flag("--each"));
     }
     let is_taken = |name: &str| {
         own.contains_key(name)
@@ -111,7 +111,12 @@ fn labels(job: &Map<String, Value>, names: &[String]) -> Result<Vec<String>, Fai
 }
 
 /// Refuses braces that seem to mean a column and name none, because every job would get them as text.
-fn check_braces(job: &Map<String, Value>, names: &[String], is_passed: bool) -> Result<(), Failure> {
+fn check_braces(
+    job: &Map<String, Value>,
+    names: &[String],
+    is_passed: bool,
+    warnings: &mut Vec<Warning>,
+) -> Result<(), Message> {
     let is_python = job.get("class").is_some_and(|class| class == "python");
     for (field, value) in job.iter().filter(|(field, _)| CHECKED_FIELDS.contains(&field.as_str())) {
         // Python has words in braces of its own, in f-strings and sets.
@@ -120,10 +125,8 @@ fn check_braces(job: &Map<String, Value>, names: &[String], is_passed: bool) -> 
             if names.iter().any(|name| name == word) {
                 if before.ends_with('$') && !is_assigned(job, word) {
                     let word = safe(word);
-                    warnings::warn(
-                        WarningCode::Placeholder,
-                        format!("${{{word}}} is a variable of the shell; the column is {{{word}}}"),
-                    );
+                    let text = format!("${{{word}}} is a variable of the shell; the column is {{{word}}}");
+                    warnings.push(Message::new(text).warning(WarningCode::Placeholder));
                 }
                 continue;
             }
@@ -147,10 +150,12 @@ fn check_braces(job: &Map<String, Value>, names: &[String], is_passed: bool) -> 
                 }
                 None => continue,
             };
-            return Err(Failure::usage(safe(&format!(
-                "--each: {{{word}}} is not a column: {advice} To keep braces as they are, use --replace @@ and write @@{}@@",
-                names.first().map_or("", String::as_str)
-            ))));
+            let message = Message::new(safe(&format!("{{{word}}} is not a column: {advice}")));
+            let first = safe(names.first().map_or("", String::as_str));
+            return Err(message.ending(
+                " To keep braces as they are, send the script as a file",
+                &format!(" To keep braces as they are, use --replace @@ and write @@{first}@@"),
+            ));
         }
     }
     Ok(())

@@ -12,11 +12,10 @@ use protocol::limits::{BATCH_BODY_BYTES, BATCH_JOBS, PAYLOAD_BYTES, STORED_FILES
 use protocol::stored_file::TOP_FOLDER;
 use protocol::{JobSpec, file_metadata};
 use serde_json::{Map, Value, json};
+use text::safe;
 
 use super::jobs::{Fields, Form, Jobs, json_bytes};
-use crate::client::Client;
-use crate::exit::Failure;
-use crate::output::safe;
+use crate::Message;
 use shapes::{Shape, Shapes};
 
 /// With `auto`, each slot gets up to so many chunks, so that one with slow items does not keep the others waiting.
@@ -37,8 +36,10 @@ const TITLE_BYTES: usize = 100;
 
 /// How many items a job gets at most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ChunkSize {
+pub enum ChunkSize {
+    /// Chosen by the number of items and slots.
     Auto,
+    /// So many.
     Items(usize),
 }
 
@@ -56,15 +57,9 @@ impl FromStr for ChunkSize {
 
 impl ChunkSize {
     /// How a list of so many items is packed. Fails if a node is too old to run chunks.
-    pub(crate) async fn resolve(
-        self,
-        client: &Client,
-        items: usize,
-        has_key: bool,
-    ) -> Result<Packing, Failure> {
-        let status: Status = client.get("/api/v1/status").await?;
+    pub fn resolve(self, status: &Status, items: usize, has_key: bool) -> Result<Packing, Message> {
         if status.level < api_types::chunk::LEVEL {
-            return Err(Failure::usage("--chunk works only after all nodes are updated to 0.5.0"));
+            return Err(Message::new("--chunk works only after all nodes are updated to 0.5.0"));
         }
         let runners = status.nodes.iter().filter(|node| node.alive && node.classes.contains("sh"));
         let slots: usize = runners.map(|node| node.slots as usize).sum();
@@ -94,7 +89,7 @@ impl ChunkSize {
 }
 
 /// Refuses the options that would not mean for an item of a chunk what they mean for its own job.
-pub(crate) fn check(job: &JobFields) -> Result<(), Failure> {
+pub fn check(job: &JobFields) -> Result<(), Message> {
     let is_of_chunk = |reason: &String| ["timeout", "quiet", "memory"].contains(&reason.as_str());
     let conflict = if job.class != "sh" {
         "runs only shell scripts and commands; type the command after --, as in: -- python3 fit.py {}"
@@ -116,13 +111,13 @@ pub(crate) fn check(job: &JobFields) -> Result<(), Failure> {
     Err(refusal(conflict))
 }
 
-fn refusal(text: &str) -> Failure {
-    Failure::usage(safe(&format!("--chunk {text}")))
+fn refusal(text: &str) -> Message {
+    Message::new(safe(&format!("--chunk {text}")))
 }
 
 /// How a list is packed.
 #[derive(Clone, Copy)]
-pub(crate) struct Packing {
+pub struct Packing {
     /// The most items of a chunk. One has fewer if it would exceed a limit of a job.
     size: usize,
     /// Whether the size may be raised until the request fits.
@@ -143,7 +138,7 @@ enum Format {
 
 impl Packing {
     /// For how many jobs the inputs of all items must leave room in the request.
-    pub(crate) fn copies_of_inputs(self, items: usize) -> usize {
+    pub fn copies_of_inputs(self, items: usize) -> usize {
         if items <= BATCH_JOBS {
             // As in 0.5.0, because the number decides how the inputs are sent.
             return items;
@@ -153,7 +148,7 @@ impl Packing {
     }
 
     /// Adds chunks that do what these jobs do to a batch without jobs.
-    pub(crate) fn pack(self, jobs: &Jobs<'_>, mut batch: Value, now_ms: u64) -> Result<Value, Failure> {
+    pub fn pack(self, jobs: &Jobs<'_>, mut batch: Value, now_ms: u64) -> Result<Value, Message> {
         if let Some(name) = jobs.own_variable_of(&batch["common"]["packages"]) {
             return Err(refusal(&format!(
                 "cannot be used with a placeholder in {name}: that chooses packages, and the items of a chunk share them"
@@ -179,7 +174,7 @@ impl Packing {
         }
     }
 
-    fn too_large(self, template: &Template<'_>) -> Failure {
+    fn too_large(self, template: &Template<'_>) -> Message {
         let mut text = format!(
             "makes a request that is too large, the limit is {BATCH_BODY_BYTES} bytes: split the file"
         );
@@ -197,16 +192,16 @@ impl Packing {
 }
 
 /// Checks the job of an item as a node would, since no node sees it as a job.
-fn parse(job: &Fields, number: u32, now_ms: u64) -> Result<JobSpec, Failure> {
+fn parse(job: &Fields, number: u32, now_ms: u64) -> Result<JobSpec, Message> {
     protocol::submit::parse(job, now_ms).map_err(|errors| {
         let errors: Vec<String> =
             errors.iter().map(|error| format!("{} {}", error.field, error.detail)).collect();
-        Failure::usage(safe(&format!("item {number} is invalid: {}", errors.join("; "))))
+        Message::new(safe(&format!("item {number} is invalid: {}", errors.join("; "))))
     })
 }
 
 /// Refuses a script or an argument that relies on a job of its own.
-fn check_variable(text: &str) -> Result<(), Failure> {
+fn check_variable(text: &str) -> Result<(), Message> {
     if !text.contains("UNDERSTUDY_JOB") {
         return Ok(());
     }
@@ -284,7 +279,7 @@ impl OpenChunk {
 }
 
 impl<'a> Template<'a> {
-    fn of(jobs: &'a Jobs<'a>, batch_bytes: usize, now_ms: u64) -> Result<Self, Failure> {
+    fn of(jobs: &'a Jobs<'a>, batch_bytes: usize, now_ms: u64) -> Result<Self, Message> {
         let mut first = jobs.job(0, Form { has_escapes: true, has_label: false })?;
         first.extend(jobs.shared_payload().cloned().unwrap_or_default());
         let spec = parse(&first, 1, now_ms)?;
@@ -306,7 +301,7 @@ impl<'a> Template<'a> {
     }
 
     /// The jobs of the chunks. `None` as soon as they are too large or too many for a request.
-    fn chunks(&self, size: usize, format: Format) -> Result<Option<Vec<Value>>, Failure> {
+    fn chunks(&self, size: usize, format: Format) -> Result<Option<Vec<Value>>, Message> {
         let count = self.jobs.items.count();
         let mut shapes = Shapes::new(self);
         let mut chunks = Vec::new();
@@ -348,7 +343,7 @@ impl<'a> Template<'a> {
         }
     }
 
-    fn item(&self, index: usize, format: Format, shapes: &mut Shapes<'_>) -> Result<PackedItem, Failure> {
+    fn item(&self, index: usize, format: Format, shapes: &mut Shapes<'_>) -> Result<PackedItem, Message> {
         // Lossless: a list has far fewer items.
         let number = index as u32 + 1;
         let values = self.jobs.values(index);
@@ -412,12 +407,12 @@ impl<'a> Template<'a> {
     }
 }
 
-fn item_too_large(number: u32) -> Failure {
+fn item_too_large(number: u32) -> Message {
     refusal(&format!("cannot run item {number}: with it a chunk would be too large"))
 }
 
 /// Whether all jobs have this script, which is that of the first.
-fn have_script(jobs: &Jobs<'_>, script: &str) -> Result<bool, Failure> {
+fn have_script(jobs: &Jobs<'_>, script: &str) -> Result<bool, Message> {
     for index in 1..jobs.items.count() {
         match jobs.own_payload(index, &jobs.values(index))? {
             Some(own) if own == script => {}
@@ -428,7 +423,7 @@ fn have_script(jobs: &Jobs<'_>, script: &str) -> Result<bool, Failure> {
 }
 
 /// The fields of the first job that all others have too, for the job of a chunk.
-fn common_fields(jobs: &Jobs<'_>, first: Fields) -> Result<Value, Failure> {
+fn common_fields(jobs: &Jobs<'_>, first: Fields) -> Result<Value, Message> {
     let first = Value::Object(first);
     let mut common = ["env", "labels", "files"].map(|name| (name, members(&first, name)));
     for index in 1..jobs.items.count() {

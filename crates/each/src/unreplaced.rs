@@ -11,15 +11,17 @@ const REPLACED: [&str; 6] = ["run", "args", "env", "labels", "outputs", "needs"]
 const OWN_BRACES: [&str; 8] = ["-exec", "-execdir", "xargs", "parallel", "fd", "fdfind", "jq", "--each"];
 
 /// A placeholder that stays as it is written.
-pub(crate) struct Unreplaced {
-    pub(crate) key: String,
-    pub(crate) detail: String,
+pub struct Unreplaced {
+    /// The key of the step that has it.
+    pub key: String,
+    /// What the user is told.
+    pub detail: String,
     /// Otherwise the braces may be meant as they are.
-    pub(crate) is_error: bool,
+    pub is_error: bool,
 }
 
 /// At most one for each key of the step.
-pub(crate) fn unreplaced(step: &Map<String, Value>) -> Vec<Unreplaced> {
+pub fn unreplaced(step: &Map<String, Value>) -> Vec<Unreplaced> {
     let class = step.get("class").and_then(Value::as_str).unwrap_or("sh");
     let of_key = |(key, value): (&String, &Value)| {
         let (detail, is_error) = texts(value).into_iter().find_map(|text| match key.as_str() {
@@ -60,7 +62,7 @@ fn without_each(key: &str, text: &str) -> Option<(String, bool)> {
 }
 
 /// The first placeholder of a step in any text of a field.
-pub(crate) fn first_in_field(value: &Value) -> Option<String> {
+pub fn first_in_field(value: &Value) -> Option<String> {
     texts(value).into_iter().find_map(first_in)
 }
 

@@ -5,6 +5,7 @@
 use protocol::WarningCode;
 use protocol::limits::{BATCH_BODY_BYTES, BATCH_JOBS};
 use serde_json::{Map, Value, json};
+use text::safe;
 
 use super::columns::{self, ColumnLabels};
 use super::per_item::{self, OwnInputs};
@@ -13,13 +14,13 @@ use super::{
     Items, PlaceholderFlags, add_line_argument, are_in, line_as_code, positions, replaced_in, script,
     unreplaced_part,
 };
-use crate::client::Client;
-use crate::exit::Failure;
-use crate::output::safe;
-use crate::warnings;
+use crate::{Message, Warning};
 
-pub(super) type Fields = Map<String, Value>;
+/// The fields of a job.
+pub type Fields = Map<String, Value>;
 
+/// Less than any stored file takes in a request.
+const INPUT_BYTES: usize = 80;
 /// A batch that would be larger gets no labels with its lines, so that they never make it too large.
 const LABELLED_BYTES: usize = BATCH_BODY_BYTES / 4 * 3;
 /// Fields that are made for each item even without a placeholder, because they are checked or changed together.
@@ -59,7 +60,7 @@ struct Sizes {
 }
 
 /// The jobs of `--each`.
-pub(crate) struct Jobs<'a> {
+pub struct Jobs<'a> {
     pub(super) items: &'a Items,
     pub(super) placeholders: Placeholders,
     /// The fields that all jobs have, without the payload.
@@ -74,29 +75,33 @@ pub(crate) struct Jobs<'a> {
 
 impl<'a> Jobs<'a> {
     /// Checks a submission that contains placeholders. `script` has the payload of `--script`.
-    pub(crate) fn new(
+    pub fn new(
         mut job: Fields,
         script: Option<Fields>,
         items: &'a Items,
         flags: &PlaceholderFlags,
-    ) -> Result<Self, Failure> {
+        warnings: &mut Vec<Warning>,
+    ) -> Result<Self, Message> {
         let input_from = job.remove("input_from");
         if let Some(part) = unreplaced_part(&job, items, flags) {
-            let text = format!("{} is replaced only with --replace-parts", safe(&part));
-            warnings::warn(WarningCode::Placeholder, text);
+            let message = Message::new(safe(&part))
+                .ending(" is not replaced", " is replaced only with --replace-parts");
+            warnings.push(message.warning(WarningCode::Placeholder));
         }
         let placeholders = items.placeholders(flags);
         let line_warning = line_as_code::warning(&job, items, &placeholders);
         let position_warning = positions::warning(&job, &placeholders);
         let mut columns = None;
         match items {
-            Items::Lines(lines) => add_line_argument(&mut job, lines, &placeholders, script.is_some())?,
+            Items::Lines(lines) => {
+                add_line_argument(&mut job, lines, &placeholders, script.is_some(), warnings)?
+            }
             Items::Table(table) => {
-                columns = Some(columns::prepare(&mut job, table, &placeholders, script.is_some())?)
+                columns = Some(columns::prepare(&mut job, table, &placeholders, script.is_some(), warnings)?)
             }
         }
-        position_warning.inspect(|warning| warnings::warn(WarningCode::Placeholder, warning));
-        line_warning.inspect(|warning| warnings::warn(WarningCode::LineAsCode, warning));
+        warnings.extend(position_warning.map(|message| message.warning(WarningCode::Placeholder)));
+        warnings.extend(line_warning.map(|text| Message::new(text).warning(WarningCode::LineAsCode)));
         let payload = match (script, job.remove("payload")) {
             (Some(script), _) => Payload::File(script),
             (None, Some(Value::String(text))) if placeholders.are_in(&text) => Payload::Filled(text),
@@ -136,18 +141,34 @@ impl<'a> Jobs<'a> {
         None
     }
 
-    /// Gives each job the files that these paths name for its item, and sends them.
-    pub(crate) async fn add_inputs(
-        &mut self,
-        client: &Client,
-        paths: Vec<String>,
-        excluded: &[String],
-    ) -> Result<(), Failure> {
+    /// What these paths with placeholders name, item by item.
+    ///
+    /// # Errors
+    /// So many files cannot fit into a request.
+    pub fn input_paths(&self, paths: &[String]) -> Result<Vec<String>, Message> {
+        if self.items.count() * paths.len() * INPUT_BYTES > BATCH_BODY_BYTES {
+            return Err(self.too_large());
+        }
+        let mut all = Vec::new();
+        for index in 0..self.items.count() {
+            let values = self.values(index);
+            all.extend(paths.iter().map(|path| self.placeholders.replaced(path, &values)));
+        }
+        Ok(all)
+    }
+
+    /// Gives each job its own files. All of [`Self::input_paths`] must be among them.
+    pub fn set_inputs(&mut self, inputs: OwnInputs) {
         for name in ["files", protocol::file_metadata::FIELD] {
             self.template.extend(self.fixed.remove_entry(name));
         }
-        self.inputs = OwnInputs::send(client, self, paths, excluded).await?;
-        Ok(())
+        self.inputs = inputs;
+    }
+
+    /// The refusal of jobs that do not fit into a request.
+    pub fn too_large(&self) -> Message {
+        let text = format!("the jobs are too large together, the limit is {BATCH_BODY_BYTES} bytes: ");
+        Message::new(text).ending("submit fewer at a time", "split the file").of_flag("--each")
     }
 
     /// What the placeholders stand for in the job with this index.
@@ -167,7 +188,7 @@ impl<'a> Jobs<'a> {
     }
 
     /// The fields in which a job may differ from others, without its payload.
-    pub(super) fn own(&self, index: usize, values: &[String], form: Form) -> Result<Value, Failure> {
+    pub(super) fn own(&self, index: usize, values: &[String], form: Form) -> Result<Value, Message> {
         let mut job = self.filled(values);
         if self.columns.is_some() {
             columns::check_size(&job).map_err(|refused| self.in_row(index, refused))?;
@@ -194,7 +215,7 @@ impl<'a> Jobs<'a> {
     }
 
     /// The payload of a job, unless all have the same.
-    pub(super) fn own_payload(&self, index: usize, values: &[String]) -> Result<Option<String>, Failure> {
+    pub(super) fn own_payload(&self, index: usize, values: &[String]) -> Result<Option<String>, Message> {
         match (&self.payload, self.template["class"].as_str()) {
             (Payload::Filled(text), Some(class @ ("sh" | "python"))) => {
                 let filled = script::fill(class, text, &self.placeholders, values);
@@ -207,14 +228,13 @@ impl<'a> Jobs<'a> {
     }
 
     /// Adds the line of a table to a refusal.
-    fn in_row(&self, index: usize, refused: Failure) -> Failure {
+    fn in_row(&self, index: usize, refused: Message) -> Message {
         let Items::Table(table) = self.items else { return refused };
-        let why = refused.message.trim_start_matches("--each: ");
-        Failure::usage(format!("--each: line {}: {why}", table.rows[index].line))
+        refused.at(&format!("line {}", table.rows[index].line)).of_flag("--each")
     }
 
     /// A job without the [shared payload](Self::shared_payload).
-    pub(super) fn job(&self, index: usize, form: Form) -> Result<Fields, Failure> {
+    pub(super) fn job(&self, index: usize, form: Form) -> Result<Fields, Message> {
         let values = self.values(index);
         let mut job = self.fixed.clone();
         if let Some(payload) = self.own_payload(index, &values)? {
@@ -227,7 +247,7 @@ impl<'a> Jobs<'a> {
     }
 
     /// Measures `batch` with a job for each item. `None` as soon as the jobs are too large even with one payload for all.
-    fn measure(&self, batch: &Value, has_escapes: bool) -> Result<Option<Sizes>, Failure> {
+    fn measure(&self, batch: &Value, has_escapes: bool) -> Result<Option<Sizes>, Message> {
         // Each member counts with the comma or brace behind it.
         let payload_bytes = self.shared_payload().map_or(0, members_bytes);
         let typed_payload_bytes = if matches!(self.payload, Payload::Typed(_)) { payload_bytes } else { 0 };
@@ -252,7 +272,7 @@ impl<'a> Jobs<'a> {
     }
 
     /// Whether the items of chunks in format 1 have their lines as labels. They do, unless 0.5.0 has sent the list without them.
-    pub(super) fn are_labelled_in_chunks(&self, batch: &Value) -> Result<bool, Failure> {
+    pub(super) fn are_labelled_in_chunks(&self, batch: &Value) -> Result<bool, Message> {
         if self.items.count() > BATCH_JOBS {
             return Ok(true);
         }
@@ -261,7 +281,7 @@ impl<'a> Jobs<'a> {
     }
 
     /// Whether `outputs` of some job differs from what 0.3.0 has sent.
-    pub(crate) fn need_escapes(&self) -> bool {
+    pub fn need_escapes(&self) -> bool {
         let Some(outputs) = self.template.get("outputs") else { return false };
         (0..self.items.count()).any(|index| {
             let values = self.values(index);
@@ -271,8 +291,8 @@ impl<'a> Jobs<'a> {
     }
 
     /// Adds a job for each item to a batch without jobs. If their copies of one payload make it too large, they share that.
-    pub(crate) fn in_batch(&self, mut batch: Value, has_escapes: bool) -> Result<Value, Failure> {
-        let sizes = self.measure(&batch, has_escapes)?.ok_or_else(too_large)?;
+    pub fn in_batch(&self, mut batch: Value, has_escapes: bool) -> Result<Value, Message> {
+        let sizes = self.measure(&batch, has_escapes)?.ok_or_else(|| self.too_large())?;
         let mut bytes = sizes.whole;
         let mut copied = self.shared_payload();
         if let Some(payload) = copied.take_if(|_| bytes > BATCH_BODY_BYTES) {
@@ -282,7 +302,7 @@ impl<'a> Jobs<'a> {
             bytes = bytes - sizes.payloads + json_bytes(&json!({"common": payload})) - 1;
         }
         if bytes > BATCH_BODY_BYTES {
-            return Err(too_large());
+            return Err(self.too_large());
         }
         let form = Form { has_escapes, has_label: bytes + sizes.labels <= LABELLED_BYTES };
         batch["jobs"] = self.all(form, copied)?;
@@ -290,7 +310,7 @@ impl<'a> Jobs<'a> {
     }
 
     /// A batch of [`Self::in_batch`] as 0.3.0 wrote it. `None` if it could not.
-    pub(crate) fn as_older(&self, batch: &Value) -> Result<Option<Value>, Failure> {
+    pub fn as_older(&self, batch: &Value) -> Result<Option<Value>, Message> {
         if batch.get("common").is_some() {
             return Ok(None);
         }
@@ -299,7 +319,7 @@ impl<'a> Jobs<'a> {
         Ok(Some(older))
     }
 
-    fn all(&self, form: Form, payload: Option<&Fields>) -> Result<Value, Failure> {
+    fn all(&self, form: Form, payload: Option<&Fields>) -> Result<Value, Message> {
         let mut jobs = Vec::new();
         for index in 0..self.items.count() {
             let mut job = self.job(index, form)?;
@@ -310,13 +330,8 @@ impl<'a> Jobs<'a> {
     }
 }
 
-pub(super) fn too_large() -> Failure {
-    Failure::usage(format!(
-        "--each: the jobs are too large together, the limit is {BATCH_BODY_BYTES} bytes: split the file"
-    ))
-}
-
-pub(crate) fn json_bytes(value: &impl serde::Serialize) -> usize {
+/// The size of a value in a request.
+pub fn json_bytes(value: &impl serde::Serialize) -> usize {
     serde_json::to_vec(value).unwrap_or_default().len()
 }
 
@@ -329,14 +344,15 @@ fn members_bytes(members: &Fields) -> usize {
 pub(super) mod tests {
     use super::*;
 
-    pub(in crate::submission::each) fn batch_of(
+    pub(crate) fn batch_of(
         job: &Value,
         script: Option<&str>,
         items: &Items,
         flags: &PlaceholderFlags,
-    ) -> Result<Value, Failure> {
+    ) -> Result<Value, Message> {
         let script = script.map(|text| [("payload".to_string(), json!(text))].into_iter().collect());
-        Jobs::new(job.as_object().unwrap().clone(), script, items, flags)?.in_batch(json!({"jobs": []}), true)
+        Jobs::new(job.as_object().unwrap().clone(), script, items, flags, &mut Vec::new())?
+            .in_batch(json!({"jobs": []}), true)
     }
 
     fn lines(count: usize) -> Items {
@@ -351,9 +367,14 @@ pub(super) mod tests {
             json!({"class": "sh", "payload": "\"a\"", "timeout": "1s", "input_from": [{"job": "x", "pattern": "{}"}]}),
             json!({"class": "sh", "payload": "wc {}", "outputs": ["./{}.gz"], "user": "anna"}),
         ] {
-            let jobs =
-                Jobs::new(job.as_object().unwrap().clone(), None, &items, &PlaceholderFlags::default())
-                    .unwrap();
+            let jobs = Jobs::new(
+                job.as_object().unwrap().clone(),
+                None,
+                &items,
+                &PlaceholderFlags::default(),
+                &mut Vec::new(),
+            )
+            .unwrap();
             let mut whole = batch.clone();
             whole["jobs"] =
                 jobs.all(Form { has_escapes: true, has_label: false }, jobs.shared_payload()).unwrap();
@@ -378,8 +399,14 @@ pub(super) mod tests {
     fn only_a_variable_that_uv_reads_makes_the_packages_of_items_differ() {
         let items = lines(2);
         let job = json!({"class": "sh", "payload": "x", "env": {"V": "{}", "UV_OFFLINE": "1"}});
-        let jobs =
-            Jobs::new(job.as_object().unwrap().clone(), None, &items, &PlaceholderFlags::default()).unwrap();
+        let jobs = Jobs::new(
+            job.as_object().unwrap().clone(),
+            None,
+            &items,
+            &PlaceholderFlags::default(),
+            &mut Vec::new(),
+        )
+        .unwrap();
         assert_eq!(jobs.own_variable_of(&json!("rates==${V}")), Some("V"));
         assert_eq!(jobs.own_variable_of(&json!("rates==1")), None);
     }
@@ -388,7 +415,7 @@ pub(super) mod tests {
     fn a_common_script_joins_the_common_packages() {
         let (items, script) = (lines(11), "x".repeat(BATCH_BODY_BYTES / 10));
         let job = json!({"class": "sh", "payload": script}).as_object().unwrap().clone();
-        let jobs = Jobs::new(job, None, &items, &PlaceholderFlags::default()).unwrap();
+        let jobs = Jobs::new(job, None, &items, &PlaceholderFlags::default(), &mut Vec::new()).unwrap();
         let batch = jobs.in_batch(json!({"jobs": [], "common": {"packages": "a"}}), true).unwrap();
         assert!(batch["common"] == json!({"packages": "a", "payload": script}));
     }
@@ -397,6 +424,6 @@ pub(super) mod tests {
     fn scripts_that_differ_are_refused_before_all_are_made() {
         let job = json!({"class": "sh", "payload": "{} ".to_string() + &"x".repeat(100_000)});
         let refused = batch_of(&job, None, &lines(BATCH_JOBS), &PlaceholderFlags::default()).unwrap_err();
-        assert!(refused.message.contains("split the file"));
+        assert!(refused.with_flags.contains("split the file"));
     }
 }

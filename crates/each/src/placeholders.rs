@@ -1,18 +1,15 @@
 //! The placeholders for a line or the cells of a row, and for their parts.
 
 use api_types::chunk::compact::{Encoding, hole};
-use clap::Args;
 use protocol::item::PathPart;
 
 /// What stands for the line.
-#[derive(Debug, Default, Args)]
-pub(crate) struct PlaceholderFlags {
-    /// With --each: use this in place of {}; with --header, on both sides of a name
-    #[arg(long, value_name = "TEXT", requires = "each", help_heading = "Work", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    pub(super) replace: Option<String>,
-    /// With --each, for a path: {.} drops the ending, {/} the folder, {/.} both; {//} is the folder, {#} the number of the line
-    #[arg(long, requires = "each", help_heading = "Work")]
-    pub(super) replace_parts: bool,
+#[derive(Debug, Default)]
+pub struct PlaceholderFlags {
+    /// Stands in place of `{}`, or on both sides of the name of a column. Not empty.
+    pub replace: Option<String>,
+    /// Whether `{.}`, `{/}` and the like are replaced too.
+    pub replace_parts: bool,
 }
 
 /// A part of a line: its placeholder, and the variable that holds it in a shell script.
