@@ -12,9 +12,10 @@
   // 128 random bits; crypto.randomUUID is not there on plain http.
   const random = () => [...crypto.getRandomValues(new Uint8Array(16))].map((b) => b.toString(16).padStart(2, "0")).join("");
   const say = (parts, error = "") => { by("told").replaceChildren(...parts); by("error").textContent = error; };
-  const fields = () => [...form.elements].filter((field) => field.name && field.name !== "act");
+  // Variables and the addresses of packages may hold passwords, which a draft would write to disk.
+  const fields = () => [...new FormData(form)].filter(([name]) => name !== "env" && name !== "packages");
   // An edited job is no draft of the next new one.
-  const keep = () => isEdit || sessionStorage.setItem("form", JSON.stringify(fields().map((field) => [field.name, field.value])));
+  const keep = () => isEdit || sessionStorage.setItem("form", JSON.stringify(fields()));
   // The same example as the server's: Python that sleeps 10 to 60 s and prints a sum.
   const upTo = (most) => crypto.getRandomValues(new Uint16Array(1))[0] % (most + 1);
   const fill = () => {
@@ -28,7 +29,7 @@
     form.querySelectorAll("[data-warning]").forEach((place) => { place.hidden = true; place.textContent = ""; });
     if (!text) return;
     const isServed = [...by("classes").options].some((option) => option.value === form.elements.class.value.trim());
-    const place = by(isServed && form.elements.requires && form.elements.requires.value ? "requires-warning" : "class-warning");
+    const place = by(isServed && (form.elements.requires?.value || form.elements.nodes?.value) ? "requires-warning" : "class-warning");
     Object.assign(place, { hidden: false, textContent: text });
     if (place.closest("details")) place.closest("details").open = true;
   };

@@ -151,7 +151,7 @@ class Many(WithOwnJobs):
             self.assertEqual([job.get("held", False) for job in self.own_jobs()], [said == "held"] * 4)
             page.get_by_role("link", name="Go back").click()
         page.locator(".pick input").first.check()
-        page.get_by_role("button", name="Cancel").click()
+        page.get_by_role("button", name="Go back").click()
         expect(page.locator("h1")).to_have_text("Cancel 1 job?")
         page.get_by_role("button", name="Cancel it").click()
         page.get_by_role("link", name="Go back").click()
@@ -253,7 +253,8 @@ class Form(WithOwnJobs):
         page = self.live(self.page(), f"/jobs/{old}")
         page.get_by_role("link", name="Edit and resubmit").click()
         self.assertEqual((page.input_value("#payload"), page.input_value("#f-args")), ("exit 1", "--day\n22 Dec"))
-        for words in ["variables PGHOST", "files load.txt", "retry base 300ms", "nice 5"]:
+        expect(page.locator("#f-env")).to_have_value("PGHOST=db.internal")
+        for words in ["files load.txt", "retry base 300ms", "nice 5"]:
             expect(page.locator("#kept")).to_contain_text(words)
         script = 'echo "$2, $PGHOST, $(cat load.txt more.txt)"'
         page.fill("#payload", script)

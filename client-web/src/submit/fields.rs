@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use api_types::{Amount, JobFields};
+use api_types::{Amount, JobFields, Packages, Requirements};
+use protocol::submit::HIDDEN_VALUE;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -36,6 +37,13 @@ pub(crate) struct JobForm {
     pub(crate) cpu: String,
     /// `header=condition`, separated by commas.
     pub(crate) requires: String,
+    /// Names, one a line. A form that lacks this field or the next three leaves them as they are.
+    pub(crate) nodes: Option<String>,
+    pub(crate) secrets: Option<String>,
+    /// `NAME=value`, one a line.
+    pub(crate) env: Option<String>,
+    /// The text of a requirements file.
+    pub(crate) packages: Option<String>,
     /// Id of the job that is edited. Its other fields stay.
     pub(crate) copy: String,
     /// The example of the course, which "Send payload" submits in place of all other fields.
@@ -45,7 +53,7 @@ pub(crate) struct JobForm {
 }
 
 /// Fields that the form always shows, and those that a job which runs again does not inherit.
-const NOT_NAMED: [&str; 13] = [
+const NOT_NAMED: [&str; 15] = [
     "class",
     "payload",
     "labels",
@@ -55,6 +63,8 @@ const NOT_NAMED: [&str; 13] = [
     "memory",
     "cpu",
     "requires",
+    "nodes",
+    "secrets",
     "delay",
     "run_at",
     "user",
@@ -72,6 +82,8 @@ impl JobForm {
             (fits && !parts.is_empty()).then(|| parts.join(between))
         };
         let fits = |input: &String| input.len() <= FORM_INPUT_BYTES && !input.contains(['\r', '\0']);
+        let env = job.env.iter().filter(|(name, value)| is_shown(name, value));
+        let env: Vec<String> = env.map(|(name, value)| format!("{name}={value}")).collect();
         Self {
             class: job.class,
             payload: job.payload.unwrap_or_default(),
@@ -89,12 +101,30 @@ impl JobForm {
             memory: job.memory.map(|bytes| amount(bytes, text::exact_size)).unwrap_or_default(),
             cpu: job.cpu.map(|cores| amount(cores, |whole| whole.to_string())).unwrap_or_default(),
             requires: pairs(job.requires),
+            nodes: Some(job.nodes.join("\n")),
+            secrets: Some(job.secrets.join("\n")),
+            env: Some(env.join("\n")),
+            packages: match job.packages {
+                // Answers have only this form. The API refuses a changed text that still has `****` for a password.
+                Some(Packages::WithPython { requirements: Some(Requirements::Lines(lines)), .. }) => {
+                    Some(lines.join("\n"))
+                }
+                _ => None,
+            },
             ..Self::default()
         }
     }
 
     pub(crate) fn has_input(&self) -> bool {
         [&self.args, &self.stdin, &self.outputs].into_iter().flatten().any(|field| !field.is_empty())
+    }
+
+    pub(crate) fn has_environment(&self) -> bool {
+        [&self.env, &self.secrets, &self.packages].into_iter().flatten().any(|field| !field.is_empty())
+    }
+
+    pub(crate) fn has_placement(&self) -> bool {
+        !self.requires.is_empty() || self.nodes.as_ref().is_some_and(|nodes| !nodes.is_empty())
     }
 
     pub(crate) fn has_limits(&self) -> bool {
@@ -120,6 +150,8 @@ impl JobForm {
             ("args", differs(&self.args, &shown.args)),
             ("stdin", differs(&self.stdin, &shown.stdin)),
             ("outputs", differs(&self.outputs, &shown.outputs)),
+            ("nodes", differs(&self.nodes, &shown.nodes)),
+            ("secrets", differs(&self.secrets, &shown.secrets)),
             // They come in addition to those of the old job.
             ("files", !self.files.is_empty()),
             // A job that runs again starts at once unless it is told otherwise.
@@ -144,6 +176,16 @@ impl JobForm {
             let names = before.keys().chain(now[field].as_object().into_iter().flat_map(Map::keys));
             names.filter(|_| is_changed).for_each(|name| changes[field][name] = now[field][name].clone());
         }
+        if differs(&self.env, &shown.env) {
+            let mut env = variables(self.env.as_deref())?;
+            for (name, _) in variables(shown.env.as_deref())? {
+                env.entry(name).or_insert(Value::Null);
+            }
+            changes["env"] = Value::Object(env);
+        }
+        if differs(&self.packages, &shown.packages) {
+            changes["packages"] = with_requirements(old.packages.as_ref(), &now["packages"]);
+        }
         Ok(changes)
     }
 
@@ -154,22 +196,23 @@ impl JobForm {
             labels.insert("name".to_string(), json!(self.name.trim()));
         }
         let mut fields = json!({"class": self.class.trim(), "payload": lines(&self.payload)});
-        for (name, map) in [("labels", labels), ("requires", pairs("Headers", &self.requires)?)] {
+        for (name, map) in [
+            ("labels", labels),
+            ("requires", pairs("Headers", &self.requires)?),
+            ("env", variables(self.env.as_deref())?),
+        ] {
             if !map.is_empty() {
                 fields[name] = Value::Object(map);
             }
         }
         let args: Vec<&str> =
             self.args.as_deref().unwrap_or_default().lines().filter(|arg| !arg.is_empty()).collect();
-        let outputs = self
-            .outputs
-            .as_deref()
-            .unwrap_or_default()
-            .split(',')
-            .map(str::trim)
-            .filter(|name| !name.is_empty())
-            .collect();
-        for (name, list) in [("args", args), ("outputs", outputs)] {
+        for (name, list) in [
+            ("args", args),
+            ("outputs", names(self.outputs.as_deref())),
+            ("nodes", names(self.nodes.as_deref())),
+            ("secrets", names(self.secrets.as_deref())),
+        ] {
             if !list.is_empty() {
                 fields[name] = json!(list);
             }
@@ -177,6 +220,9 @@ impl JobForm {
         if !self.files.is_empty() {
             fields["files"] =
                 serde_json::from_str(&self.files).map_err(|_| "The files could not be read.")?;
+        }
+        if let Some(packages) = self.packages.as_deref().filter(|text| !text.trim().is_empty()) {
+            fields["packages"] = json!(lines(packages));
         }
         if let Some(stdin) = self.stdin.as_deref().filter(|stdin| !stdin.is_empty()) {
             fields["stdin"] = json!(lines(stdin));
@@ -201,7 +247,9 @@ impl JobForm {
 /// Names the fields of a job that the form does not show. Values that may be secret or long are left out.
 pub(super) fn kept(job: &JobFields) -> Vec<String> {
     let shown = JobForm::of(job.clone());
-    let Value::Object(fields) = api_types::to_json(job) else { return Vec::new() };
+    let mut job = job.clone();
+    job.env.retain(|name, value| !is_shown(name, value));
+    let Value::Object(fields) = api_types::to_json(&job) else { return Vec::new() };
     let names = |value: &Value| {
         value.as_object().into_iter().flat_map(Map::keys).cloned().collect::<Vec<_>>().join(", ")
     };
@@ -215,11 +263,55 @@ pub(super) fn kept(job: &JobFields) -> Vec<String> {
         ("file_metadata", _) => None,
         ("files", _) => Some(format!("files {}", names(value))),
         ("input_from", _) => Some("files from other jobs".to_string()),
-        ("webhook" | "after" | "packages", _) | (_, Value::Bool(_)) => Some(name.clone()),
+        ("packages", _) => python_version(value).map(|version| format!("Python {version}")),
+        ("webhook" | "after", _) | (_, Value::Bool(_)) => Some(name.clone()),
         (_, Value::String(text)) => Some(format!("{name} {text}")),
         _ => Some(format!("{name} {}", value.to_string().replace(['"', '{', '}'], "").replace(':', " "))),
     });
     words.map(|words| text::cut(&words, EXCERPT_CHARS)).collect()
+}
+
+/// Whether a variable comes back from its line of the form as it is.
+fn is_shown(name: &str, value: &str) -> bool {
+    let fits = value == value.trim() && !value.contains(char::is_control);
+    fits && is_variable(name) && value != HIDDEN_VALUE
+}
+
+fn is_variable(name: &str) -> bool {
+    !name.is_empty() && !name.contains(char::is_whitespace)
+}
+
+/// Reads `NAME=value` from each line. An error does not quote the line, which may hold a password.
+fn variables(text: Option<&str>) -> Result<Map<String, Value>, String> {
+    let mut variables = Map::new();
+    for (index, line) in text.unwrap_or_default().lines().enumerate() {
+        if line.trim().is_empty() {
+            continue;
+        }
+        let Some((name, value)) = line.split_once('=').filter(|(name, _)| is_variable(name.trim())) else {
+            return Err(format!("Variables: line {} is not NAME=value.", index + 1));
+        };
+        variables.insert(name.trim().to_string(), json!(value.trim()));
+    }
+    Ok(variables)
+}
+
+fn names(text: Option<&str>) -> Vec<&str> {
+    text.unwrap_or_default().split([',', '\n']).map(str::trim).filter(|name| !name.is_empty()).collect()
+}
+
+fn python_version(packages: &Value) -> Option<&str> {
+    packages["python"].as_str().or(packages["preferred_python"].as_str())
+}
+
+/// A change replaces `packages` as a whole, so it repeats the version of Python, which the form does not show.
+fn with_requirements(old: Option<&Packages>, requirements: &Value) -> Value {
+    let mut packages = json!(old);
+    if python_version(&packages).is_none() {
+        return requirements.clone();
+    }
+    packages["requirements"] = json!(requirements.as_str().unwrap_or_default());
+    packages
 }
 
 fn amount(amount: Amount, of_whole: fn(u64) -> String) -> String {
@@ -292,8 +384,38 @@ mod tests {
     }
 
     #[test]
+    fn variables_and_packages_keep_their_commas() {
+        let form = json!({"class": "sh", "env": "A=1,B=2\r\n\r\nC = ", "packages": "a>=1,<2\r\nb", "nodes": "n1\r\nn2, n3", "secrets": "KEY\r\n"});
+        let form: JobForm = serde_json::from_value(form).unwrap();
+        let expected = json!({"class": "sh", "payload": "", "env": {"A": "1,B=2", "C": ""}, "packages": "a>=1,<2\nb",
+            "nodes": ["n1", "n2", "n3"], "secrets": ["KEY"]});
+        assert_eq!(form.fields(), Ok(expected));
+        let exported = JobForm { env: Some("A=1\nexport B=2".into()), ..form };
+        assert_eq!(exported.fields().unwrap_err(), "Variables: line 2 is not NAME=value.");
+    }
+
+    #[test]
+    fn an_edit_keeps_hidden_variables_and_the_version_of_python() {
+        let old = json!({"class": "sh", "env": {"A": "1", "B": "2", "HIDDEN": HIDDEN_VALUE, "PADDED": " x"},
+            "nodes": ["n1"], "secrets": ["KEY"], "packages": {"requirements": ["-i https://****@host", "a"], "python": "3.12"}});
+        let old: JobFields = serde_json::from_value(old).unwrap();
+        let form = JobForm::of(old.clone());
+        assert_eq!(form.env.as_deref(), Some("A=1\nB=2"));
+        assert_eq!(kept(&old), ["variables HIDDEN, PADDED", "Python 3.12"]);
+        assert_eq!(form.changes(&old), Ok(json!({})));
+        let edited = JobForm {
+            env: Some("A=3".into()),
+            packages: Some("b".into()),
+            nodes: Some(String::new()),
+            ..form
+        };
+        let changes = json!({"env": {"A": "3", "B": null}, "nodes": null, "packages": {"requirements": "b", "python": "3.12"}});
+        assert_eq!(edited.changes(&old), Ok(changes));
+    }
+
+    #[test]
     fn what_the_form_cannot_show_is_named_without_its_secrets() {
-        let old = json!({"class": "sh", "args": ["two\nlines"], "stdin": "shown", "env": {"PGPASSWORD": "secret"},
+        let old = json!({"class": "sh", "args": ["two\nlines"], "stdin": "shown", "env": {"PGPASSWORD": "se\ncret"},
             "workdir": "/srv", "retry": {"base": "300ms"}, "webhook": "https://example.org/secret"});
         let old: JobFields = serde_json::from_value(old).unwrap();
         let mut named = kept(&old);
