@@ -31,6 +31,7 @@ from ._inputs import archive_path, buffer_of, read
 from ._maps import check_map_copies, map_copies
 from ._messages import ARGUMENTS, REUSE_VARIABLE, Word, report
 from ._modules import SentModules, first_difference, is_absent
+from ._summary import Summary
 from ._unpicklers import LiveUnpickler, SourceUnpickler, restore_class
 
 if TYPE_CHECKING:
@@ -70,6 +71,7 @@ class Call:
 
     def __init__(self, call: CallFields, main: dict[str, Any], result_file: str) -> None:
         self.call, self.main = call, main
+        self.summary = Summary()
         self.result_file = result_file and path_in(os.getcwd(), result_file)
         self.shared: SharedFields = pickle.loads(read(call["shared"]))
         self.is_live = self.shared["magic"] == importlib.util.MAGIC_NUMBER
@@ -126,6 +128,8 @@ class Call:
             began, modules = time.monotonic(), len(sys.modules)
             (function, first_args, keywords), calls = self.load()
             imports_s = self.loaded_at - began if len(sys.modules) > modules else 0
+            chunk_calls = len(calls) if self.call["is_chunk"] else 0
+            self.summary.add_call(self.unwrapped(function), (*first_args, *calls[0]), keywords, chunk_calls)
             for index, args in enumerate(calls):
                 try:
                     value = function(*first_args, *args, **keywords)
@@ -144,6 +148,7 @@ class Call:
                     report("package-data", self.note.encode(errors="replace"))
                 if self.source_note:
                     report("from-source", self.source_note.encode())
+                self.summary.add_value(values if chunk_calls else values[0])
                 self.report_large("result", data, PRINTED_BYTES)
                 return
         except Exception as error:
@@ -153,6 +158,10 @@ class Call:
                 self.report_partial(data, failures, calls)
             self.report_failure(failures[min(failures)])
         sys.exit(1)
+
+    def unwrapped(self, function: Any) -> Any:
+        """The user's function behind the one that `load` has returned."""
+        return function
 
     def would_gain_by_reuse(self) -> bool:
         """A `workdir`, an exit handler or an open file would end the process all the same."""
@@ -348,7 +357,9 @@ class Call:
         if self.result_file and len(data) > printed_bytes:
             self.result_file.write_bytes(data)
             data = b""
-        report(word, data)
+        # A larger result, which only a job with a `workdir` prints, may need all room in the output.
+        has_summary = word == "result" and len(data) <= printed_bytes
+        report(word, data, self.summary.encoded() if has_summary else "")
 
     def is_unused(self, path: str) -> bool:
         """Whether it has no files but those that the top has made."""
@@ -392,7 +403,7 @@ class Call:
             report("arguments", arguments)
         if values:
             report("attributes", self.pickled(values))
-        report("raised", classes_of(error))
+        report("raised", classes_of(error), self.summary.encoded())
 
     def traceback_of(self, error: Exception) -> str:
         below = error.__traceback__

@@ -79,6 +79,9 @@ class Chunk(Call):
         import_effects.watch(self.emptied_folders())
         return (self.call_alone, *arguments), calls
 
+    def unwrapped(self, function: Any) -> Any:
+        return self.function
+
     def emptied_folders(self) -> list[str]:
         return [*super().emptied_folders(), *(["/tmp"] if self.has_own_tmp else [])]
 

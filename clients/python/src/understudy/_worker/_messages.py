@@ -11,7 +11,7 @@ REUSE_VARIABLE = "_UNDERSTUDY_REUSE"
 #: Has the `args` among the attributes of an item's exception. The client 0.5.0 skips such a name.
 ARGUMENTS = "__args__"
 
-#: A report is a line `::WORD BASE64`.
+#: A report is a line `::WORD BASE64`. Pages hide these words, by the list in `python_call.rs` of `api-types`.
 Word = Literal[
     "result",
     "partial",
@@ -84,7 +84,7 @@ if TYPE_CHECKING:
         helpers: list[str]
 
 
-def report(word: Word, data: bytes) -> None:
+def report(word: Word, data: bytes, summary: str = "") -> None:
     sys.stdout.flush()
     # One write, because standard output is not buffered.
-    print(f"\n::{word} {base64.b64encode(data).decode()}\n", end="", file=sys.__stdout__)
+    print(f"\n::{word} {base64.b64encode(data).decode()}{summary}\n", end="", file=sys.__stdout__)
