@@ -106,6 +106,13 @@ pub(crate) fn excerpt(text: &str) -> String {
 
 /// What people call a job: its name and item, else its schedule, else what it runs, else its class.
 pub(crate) fn name(job: &Job) -> String {
+    if let Some(call) = &job.call {
+        // The client names a job after its function, unless the user gives a name.
+        return match job.title() {
+            Some(title) if !call.starts_with(&format!("{title}(")) => excerpt(&format!("{title}: {call}")),
+            _ => excerpt(call),
+        };
+    }
     let first_line = || job.payload_excerpt.as_deref()?.lines().map(str::trim).find(|line| !line.is_empty());
     let title = job.title().map(|title| match &job.command {
         // An item alone does not say what is done with it, and a long command may be cut before the item.
@@ -117,7 +124,7 @@ pub(crate) fn name(job: &Job) -> String {
         _ => title,
     });
     let label = title.as_ref().or_else(|| job.labels.get("schedule"));
-    let name = label.map(String::as_str).or(job.command.as_deref()).or_else(first_line);
+    let name = label.map(String::as_str).or(job.shown_command()).or_else(first_line);
     Some(excerpt(name.unwrap_or_default()))
         .filter(|name| !name.trim().is_empty())
         .unwrap_or_else(|| job.class.clone())
@@ -136,10 +143,13 @@ pub(crate) fn said(job: &Job, now_ms: u64) -> String {
     if let Some((error, last_line)) = failure(job) {
         return last_line.map(|last| excerpt(&format!("{error}: {last}"))).unwrap_or(error);
     }
+    if let Some(value) = &job.returned {
+        return excerpt(value);
+    }
     // Lists leave out long outputs.
     let is_listed = outcome.text().is_some() || outcome.output_base64.as_ref().is_some_and(Option::is_some);
     match output(outcome).filter(|_| is_listed) {
-        Some(output) => excerpt(&last_lines(&plain_text(&output), 1)),
+        Some(output) => excerpt(&last_lines(&plain_text(&job.printed(&output)), 1)),
         None => format!("({})", bytes(outcome.output_bytes)),
     }
 }
@@ -152,7 +162,9 @@ pub(crate) fn failure(job: &Job) -> Option<(String, Option<String>)> {
         plain_text(printed?).lines().rev().find(|line| !line.trim().is_empty()).map(excerpt)
     };
     let of_cause = job.cause.as_ref().and_then(|cause| cause.last_line.as_deref());
-    Some((error, [of_cause, outcome.stderr_tail.as_deref(), outcome.text()].into_iter().find_map(last_line)))
+    let printed = outcome.text().map(|output| job.printed(output));
+    let texts = [of_cause, outcome.stderr_tail.as_deref(), printed.as_deref()];
+    Some((error, texts.into_iter().find_map(last_line)))
 }
 
 /// Returns what a job printed. A few bytes may be no UTF-8, such as file names in an old encoding. `None` if it is not text.

@@ -33,6 +33,9 @@ impl Outcome {
                 "Cancelled",
                 if job.attempts.is_empty() { "It had not started." } else { "It had started." },
             ),
+            "succeeded" if let Some(value) = &job.returned => {
+                Self { is_printed: true, ..plain("Returned", &crate::screen::line(value)) }
+            }
             "succeeded" => Self { is_printed: true, ..plain("Succeeded", &last_line(job)) },
             _ if job.held => plain("Held", explained),
             "scheduled" if !job.attempts.is_empty() => {
@@ -103,6 +106,7 @@ fn running(job: &Job, explained: &str, now_ms: u64) -> Outcome {
 
 fn last_line(job: &Job) -> String {
     let output = job.result.as_ref().and_then(|result| result.text()).unwrap_or_default();
+    let output = job.printed(output);
     text::excerpt(&plain_text(output.trim_end().rsplit('\n').next().unwrap_or_default()))
 }
 

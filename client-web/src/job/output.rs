@@ -61,6 +61,12 @@ impl Output {
         };
         let mut notes = notes(&streams);
         let is_stdout = |part: &StreamPart| part.stream != "stderr";
+        for part in streams.parts.iter_mut().filter(|part| is_stdout(part)) {
+            let printed = job.printed(&part.text);
+            let hidden_bytes = (part.text.len() - printed.len()) as u64;
+            streams.output_bytes = streams.output_bytes.saturating_sub(hidden_bytes);
+            part.text = printed;
+        }
         let stdout: String =
             streams.parts.iter().filter(|part| is_stdout(part)).map(|part| &*part.text).collect();
         if !text::is_text(&stdout) {

@@ -1,9 +1,15 @@
 //! What lists show of the payload and the arguments of a job.
 
+mod python_call;
+
 use protocol::JobSpec;
 use protocol::item::{PathPart, VARIABLE};
 use protocol::submit::modules;
 
+pub use python_call::PythonCall;
+
+/// The `command` of a function's job.
+const FUNCTION_COMMAND: &str = "Python function";
 /// Characters of the payload shown with a job.
 const EXCERPT_CHARS: usize = 200;
 /// The Python client begins the payload of a function with one of these lines. What follows is its own code.
@@ -17,7 +23,7 @@ pub fn command_of(spec: &JobSpec) -> Option<String> {
         spec.args.iter().map(|arg| if arg.contains([' ', '\n']) { format!("{arg:?}") } else { arg.clone() });
     let mut head = excerpt(&spec.payload);
     if spec.class == "python" && head.lines().any(|line| FUNCTION_LINES.contains(&line)) {
-        return Some("Python function".to_string());
+        return Some(FUNCTION_COMMAND.to_string());
     }
     // Long items would leave no room for the command behind them.
     if head.contains(VARIABLE) || head.starts_with(crate::BASH_FIRST_LINE) {

@@ -112,6 +112,13 @@ objects! {
         /// In a retry: the oldest known job that it goes back to. In the same answers as `retried_as`.
         #[serde(skip_serializing_if = "is_default")]
         pub first_run: Option<String>,
+        /// Of a Python function that has ended: a short form of the call, such as `train(3)`. Not in events,
+        /// and a list may lack it if the output is long.
+        #[serde(skip_serializing_if = "is_default")]
+        pub call: Option<String>,
+        /// With `call`, unless that has raised: a short form of its value, for people.
+        #[serde(skip_serializing_if = "is_default")]
+        pub returned: Option<String>,
     }
 
     /// Something was done that is probably not what the user meant.

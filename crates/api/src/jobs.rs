@@ -7,6 +7,7 @@ pub(crate) mod failures;
 pub(crate) mod job;
 mod loss_causes;
 pub(crate) mod output;
+mod python_calls;
 pub(crate) mod retry;
 pub(crate) mod summary;
 pub(crate) mod unmet_parents;
@@ -53,6 +54,7 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     let mut items: Vec<_> = page.jobs.iter().map(|listed| json::listed_job(listed, &view)).collect();
     usage::add(&context, &view, items.iter_mut().collect()).await;
     add_runs(&context, &view, items.iter_mut().collect()).await;
+    python_calls::add(&context, &view, items.iter_mut().collect()).await;
     let next = page.next.map(cursor);
     let mut response = response::json(&Page { items, next, rev: view.ledger.rev().to_string() });
     if !is_complete {

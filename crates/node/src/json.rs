@@ -138,7 +138,7 @@ pub(crate) fn job_named(
 ) -> api::Job {
     let spec = &job.spec;
     let packages = spec.extensions.packages.as_ref().filter(|_| detail == JobDetail::Whole);
-    api::Job {
+    let mut shown = api::Job {
         id: job.id.to_string(),
         number,
         class: spec.class.clone(),
@@ -181,16 +181,16 @@ pub(crate) fn job_named(
         rev: job.rev.to_string(),
         warning: None,
         warnings: warnings(job),
-        files_kept_until: None,
         held: spec.extensions.held,
-        dependents: BTreeMap::new(),
-        retried_as: None,
-        first_run: None,
-        usage: None,
         suggested_memory_bytes: crate::memory_advice::after_kill(job),
         // A listed job may lack the data for it.
         cause: (detail == JobDetail::Whole).then(|| Cause::of(job)).flatten().as_ref().map(cause),
+        ..api::Job::default()
+    };
+    if let Some(result) = job.result.as_ref().filter(|_| detail != JobDetail::Event) {
+        shown.read_call(&result.output);
     }
+    shown
 }
 
 /// Describes the state of a job in one sentence. `None` if the job succeeded.

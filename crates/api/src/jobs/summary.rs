@@ -41,6 +41,8 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
     let mut groups: Vec<JobGroup> = summary.groups.iter().map(group).collect();
     usage::add(&context, &view, groups.iter_mut().flat_map(|group| &mut group.items).collect()).await;
     add_runs(&context, &view, groups.iter_mut().flat_map(|group| &mut group.items).collect()).await;
+    let listed = groups.iter_mut().flat_map(|group| &mut group.items).collect();
+    super::python_calls::add(&context, &view, listed).await;
     let count =
         |state: JobState| (state.name().to_string(), summary.counts.get(&state).copied().unwrap_or(0));
     let response = response::json(&JobSummary {

@@ -176,7 +176,8 @@ fn print(job: &Job, not_started: &[u32]) -> Result<(), Failure> {
         ("number", cell(job.number.map(|number| format!("%{number}")))),
         ("name", cell(job.labels.get("name"))),
         ("class", job.class.clone()),
-        ("command", cell(job.command.as_ref())),
+        ("command", cell(job.shown_command())),
+        ("returned", cell(job.returned.as_ref())),
         ("runs in", cell(job.workdir.as_ref())),
         ("packages", cell(job.packages.as_ref())),
         ("files from", job.files_from.join(", ")),
@@ -215,7 +216,8 @@ fn print(job: &Job, not_started: &[u32]) -> Result<(), Failure> {
         output::table(&rows)?;
     }
     print_tail("standard error ends with:", result.and_then(|result| result.stderr_tail.as_deref()))?;
-    print_tail("output ends with:", result.and_then(JobOutcome::text))?;
+    let printed = result.and_then(JobOutcome::text).map(|output| job.printed(output));
+    print_tail("output ends with:", printed.as_deref())?;
     warnings::print(&job.warnings);
     Ok(())
 }
