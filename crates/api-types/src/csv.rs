@@ -79,6 +79,14 @@ impl<'a> Reader<'a> {
     }
 }
 
+/// The first cell of a text, and the rest from its separator or line end on. `None` if a quote is misplaced.
+#[must_use]
+pub fn first_cell(text: &str, separator: char) -> Option<(String, &str)> {
+    let mut reader = Reader::new(text, separator);
+    let cell = reader.cell().ok()?;
+    Some((cell, reader.rest))
+}
+
 /// A row without its line end. A cell with any usual separator has quotes, because the reader may expect another one.
 pub fn row<T: AsRef<str>>(cells: impl IntoIterator<Item = T>, separator: char) -> String {
     let written = |cell: T| {

@@ -175,8 +175,9 @@ impl Packing {
     }
 
     fn too_large(self, template: &Template<'_>) -> Message {
+        let source = if template.jobs.items.is_grid() { "grid" } else { "file" };
         let mut text = format!(
-            "makes a request that is too large, the limit is {BATCH_BODY_BYTES} bytes: split the file"
+            "makes a request that is too large, the limit is {BATCH_BODY_BYTES} bytes: split the {source}"
         );
         if !self.may_grow && self.size < MAX_ITEMS {
             text.push_str(", or make the chunks larger");

@@ -51,20 +51,20 @@ pub(super) fn prepare(
     let is_passed =
         PASSED_FIELDS.iter().filter_map(|name| job.get(*name)).any(|field| are_in(placeholders, field));
     if placeholders.has_braces() {
-        check_braces(job, &table.names, is_passed, warnings).map_err(|refused| refused.of_flag("--each"))?;
+        check_braces(job, table, is_passed, warnings).map_err(|refused| refused.of_flag(table.flag()))?;
     }
     if !is_passed {
         let has_code = has_script || (is_script(job) && job.contains_key("payload"));
         if !has_code {
             let all = safe(&placeholders.whole().collect::<Vec<_>>().join(", "));
             let text = format!("neither payload nor arguments of the job have one of {all}");
-            return Err(Message::new(text).of_flag("--each"));
+            return Err(Message::new(text).of_flag(table.flag()));
         }
         if let Some(args) = job.entry("args").or_insert_with(|| json!([])).as_array_mut() {
             args.extend(placeholders.whole().map(|placeholder| json!(placeholder)));
         }
     }
-    let names = labels(job, &table.names)?;
+    let names = labels(job, table)?;
     Ok(ColumnLabels { order: csv::row(&names, ','), names })
 }
 
@@ -82,22 +82,25 @@ pub(super) fn check_size(job: &Value) -> Result<(), Message> {
 }
 
 /// The label of each column.
-fn labels(job: &Map<String, Value>, names: &[String]) -> Result<Vec<String>, Message> {
+fn labels(job: &Map<String, Value>, table: &Table) -> Result<Vec<String>, Message> {
+    let names = &table.names;
     let own = job.get("labels").and_then(Value::as_object).cloned().unwrap_or_default();
     if let Some(name) = own.keys().find(|name| *name == COLUMNS_LABEL || name.starts_with(COLUMN_PREFIX)) {
         let name = safe(name);
+        let flag = if table.is_grid { "--grid" } else { "--header" };
         return Err(Message {
             plain: format!("the label {name} is needed for the columns; choose another name"),
-            with_flags: format!("--label {name}: --header needs this name; choose another"),
+            with_flags: format!("--label {name}: {flag} needs this name; choose another"),
         });
     }
     let most = LABELS.saturating_sub(own.len() + 1);
     if names.len() > most {
         let text = format!(
-            "the table has {} columns, and the job can have only {most} more labels: remove columns",
+            "the {} has {} columns, and the job can have only {most} more labels: remove columns",
+            table.noun(),
             names.len()
         );
-        return Err(Message::new(text).of_flag("--each"));
+        return Err(Message::new(text).of_flag(table.flag()));
     }
     let is_taken = |name: &str| {
         own.contains_key(name)
@@ -113,10 +116,11 @@ fn labels(job: &Map<String, Value>, names: &[String]) -> Result<Vec<String>, Mes
 /// Refuses braces that seem to mean a column and name none, because every job would get them as text.
 fn check_braces(
     job: &Map<String, Value>,
-    names: &[String],
+    table: &Table,
     is_passed: bool,
     warnings: &mut Vec<Warning>,
 ) -> Result<(), Message> {
+    let names = &table.names;
     let is_python = job.get("class").is_some_and(|class| class == "python");
     for (field, value) in job.iter().filter(|(field, _)| CHECKED_FIELDS.contains(&field.as_str())) {
         // Python has words in braces of its own, in f-strings and sets.
@@ -146,7 +150,7 @@ fn check_braces(
             let advice = match names.iter().find(|name| is_similar(word, name)) {
                 Some(name) => format!("did you mean {{{name}}}?"),
                 None if is_strict && (is_name(word) || is_place) => {
-                    format!("the table has {{{}}}.", names.join("}, {"))
+                    format!("the {} has {{{}}}.", table.noun(), names.join("}, {"))
                 }
                 None => continue,
             };

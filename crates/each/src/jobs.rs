@@ -59,7 +59,7 @@ struct Sizes {
     labels: usize,
 }
 
-/// The jobs of `--each`.
+/// The jobs of all items.
 pub struct Jobs<'a> {
     pub(super) items: &'a Items,
     pub(super) placeholders: Placeholders,
@@ -167,8 +167,7 @@ impl<'a> Jobs<'a> {
 
     /// The refusal of jobs that do not fit into a request.
     pub fn too_large(&self) -> Message {
-        let text = format!("the jobs are too large together, the limit is {BATCH_BODY_BYTES} bytes: ");
-        Message::new(text).ending("submit fewer at a time", "split the file").of_flag("--each")
+        self.items.too_large()
     }
 
     /// What the placeholders stand for in the job with this index.
@@ -227,10 +226,10 @@ impl<'a> Jobs<'a> {
         }
     }
 
-    /// Adds the line of a table to a refusal.
+    /// Adds the row of a table to a refusal.
     fn in_row(&self, index: usize, refused: Message) -> Message {
         let Items::Table(table) = self.items else { return refused };
-        refused.at(&format!("line {}", table.rows[index].line)).of_flag("--each")
+        refused.at(&table.place(index)).of_flag(table.flag())
     }
 
     /// A job without the [shared payload](Self::shared_payload).

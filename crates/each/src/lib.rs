@@ -1,4 +1,4 @@
-//! One job for each line of a list, or for each row of a table.
+//! One job for each line of a list, row of a table, or combination of a grid.
 //!
 //! ```text
 //!   text ──▶ Items ──┐
@@ -7,12 +7,13 @@
 //!
 //! **Decides:** what a placeholder stands for, how an item is quoted in a script, what is refused.
 //! **May not touch:** files, sockets, clocks, the environment.
-//! **Driven by:** `submit` and the steps of pipelines.
+//! **Driven by:** `submit`, the form for a new job, and the steps of pipelines.
 
 mod batch;
 pub mod chunks;
 mod columns;
 mod evaluators;
+mod grid;
 mod jobs;
 mod line_as_code;
 mod message;
@@ -30,13 +31,13 @@ mod unreplaced;
 use api_types::chunk::LIST_ITEMS;
 use api_types::csv;
 use protocol::WarningCode;
-use protocol::limits::BATCH_JOBS;
+use protocol::limits::{BATCH_BODY_BYTES, BATCH_JOBS};
 use serde_json::{Map, Value, json};
 use text::safe;
 
 use placeholders::Placeholders;
 
-pub use batch::{ESCAPES_LEVEL, empty_batch};
+pub use batch::{ESCAPES_LEVEL, empty_batch, request};
 pub use jobs::{Fields, Jobs, json_bytes};
 pub use message::{Message, Warning};
 pub use per_item::{OwnInputs, SentInput};
@@ -86,6 +87,39 @@ impl Items {
             items.check_without_chunks().map_err(of_file)?;
         }
         Ok(items)
+    }
+
+    /// The table of all combinations of these axes, each `NAME=VALUES`.
+    ///
+    /// # Errors
+    /// An axis is invalid, or the table would be too large.
+    pub fn grid(
+        axes: &[impl AsRef<str>],
+        has_chunks: bool,
+        warnings: &mut Vec<Warning>,
+    ) -> Result<Self, Message> {
+        grid::table(axes, has_chunks, warnings).map(Self::Table).map_err(|refused| refused.of_flag("--grid"))
+    }
+
+    fn is_grid(&self) -> bool {
+        matches!(self, Self::Table(table) if table.is_grid)
+    }
+
+    /// The names of the columns. A list has none.
+    pub fn names(&self) -> &[String] {
+        match self {
+            Self::Lines(_) => &[],
+            Self::Table(table) => &table.names,
+        }
+    }
+
+    /// The refusal of jobs that do not fit into a request.
+    fn too_large(&self) -> Message {
+        let text = format!("the jobs are too large together, the limit is {BATCH_BODY_BYTES} bytes: ");
+        if self.is_grid() {
+            return Message::new(text + "split the grid").of_flag("--grid");
+        }
+        Message::new(text).ending("submit fewer at a time", "split the file").of_flag("--each")
     }
 
     /// The number of jobs.

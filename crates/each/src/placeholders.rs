@@ -134,6 +134,11 @@ impl Placeholders {
         self.0.iter().map(|one| used.contains(&one.text.as_str())).collect()
     }
 
+    /// For each placeholder, how often it stands in the text at most.
+    pub(super) fn counts_in(&self, text: &str) -> Vec<usize> {
+        self.0.iter().map(|one| text.matches(&one.text).count()).collect()
+    }
+
     /// Returns true if a placeholder stands in the text.
     pub(super) fn are_in(&self, text: &str) -> bool {
         self.used_in(text).next().is_some()

@@ -9,12 +9,16 @@ use crate::Message;
 
 /// Columns by which a table of `output --csv` is recognised.
 const RESULT_COLUMNS: [&str; 3] = ["state", "exit_code", "seconds"];
+/// The most that a message shows of a cell by which it names a row.
+const SHOWN_BYTES: usize = 40;
 
 /// The columns that have a name. Each row has a cell for each of them.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Table {
     pub(super) names: Vec<String>,
     pub(super) rows: Vec<Row>,
+    /// Only messages depend on this.
+    pub(super) is_grid: bool,
 }
 
 impl Table {
@@ -64,7 +68,11 @@ impl Table {
         if rows.is_empty() {
             return Err(Message::new("has no row below the names of its columns"));
         }
-        Ok(Self { names: header.names.into_iter().filter(|name| !name.is_empty()).collect(), rows })
+        Ok(Self {
+            names: header.names.into_iter().filter(|name| !name.is_empty()).collect(),
+            rows,
+            is_grid: false,
+        })
     }
 
     /// In a table of `output --csv`, removes the apostrophes that it puts before formulas. Another table may mean them, so it gets a
@@ -80,6 +88,29 @@ impl Table {
         Some(format!(
             "line {line}: {cell} is passed with its apostrophe; remove that if it only marks text for a spreadsheet"
         ))
+    }
+
+    /// The flag that messages name.
+    pub(super) fn flag(&self) -> &'static str {
+        if self.is_grid { "--grid" } else { "--each" }
+    }
+
+    /// What messages call it.
+    pub(super) fn noun(&self) -> &'static str {
+        if self.is_grid { "grid" } else { "table" }
+    }
+
+    /// How messages name a row. A grid has no lines.
+    pub(super) fn place(&self, index: usize) -> String {
+        let row = &self.rows[index];
+        if !self.is_grid {
+            return format!("line {}", row.line);
+        }
+        let mut pairs = Vec::new();
+        for (name, cell) in self.names.iter().zip(&row.cells) {
+            pairs.push(format!("{name}={}", text::quoted(text::truncated(cell, SHOWN_BYTES))));
+        }
+        safe(&pairs.join(" "))
     }
 
     /// The first cell that is a number with a decimal comma: the name of its column, and its text.
