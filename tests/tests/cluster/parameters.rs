@@ -3,7 +3,7 @@
 use tempfile::TempDir;
 use tests::process::program;
 use tests::shell::Bash;
-use tests::{Cluster, Plan};
+use tests::{Cluster, Plan, needs};
 
 /// A shell in a folder of its own, beside a cluster.
 pub(crate) struct Shell {
@@ -86,6 +86,30 @@ async fn a_table_as_excel_saves_it_comes_back_with_the_results_beside_its_rows()
     );
     shell.fails("u output --name none --csv", 1, "no job matches");
     shell.fails("u output 01ARZ3NDEKTSV4RRFFQ69G5FAV --csv", 1, "job");
+}
+
+#[tokio::test]
+async fn a_grid_is_the_table_of_its_combinations_in_the_order_of_gnu_parallel() {
+    let shell = Shell::start().await;
+    let grid = r#"--grid 'f=b.in,a.in' --grid n=08..10 --grid 'v="x,y",$(z)'"#;
+    shell.printed(r#"touch a.in b.in; printf '%s\n' f,n,v {b,a}.in,{08..10},{'"x,y"','$(z)'} > runs.csv"#);
+    for job in [
+        "--key 1 --name grid sh 'echo {f} {n} {v}'",
+        "--key 2 --chunk 5 --replace @ --replace-parts --input @f@ -- echo @f.@ @#@",
+    ] {
+        // A key is refused for a request that differs.
+        let batch = |items: &str| shell.printed(&format!("u submit --print-batch {items} {job}"));
+        assert_eq!(batch(grid), batch("--each runs.csv --header"));
+    }
+    if needs::installed("parallel") {
+        let parallel =
+            "HOME=$PWD parallel --will-cite --keep-order echo ::: b.in a.in ::: {08..10} ::: x,y '$(z)'";
+        assert_eq!(shell.printed("u output --batch grid --follow"), shell.printed(parallel));
+    }
+    for flag in ["--each runs.csv", "--header", "--decimal-point", "--null"] {
+        shell.fails(&format!("u submit --grid n=1 {flag} -- true"), 2, "cannot be used with");
+    }
+    shell.fails("u submit --chunk 2 -- true", 2, "--grid");
 }
 
 #[tokio::test]

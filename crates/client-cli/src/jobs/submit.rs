@@ -29,26 +29,30 @@ use crate::{client, notes, output};
 /// Classes whose programs read the job's standard input.
 const STDIN_CLASSES: [&str; 2] = ["sh", "python"];
 
-/// A job, or one for each line of a file.
+/// A job, or one for each line of a file or combination of a grid.
 #[derive(Debug, Args)]
 pub struct SubmitFlags {
     #[command(flatten)]
     job: JobFlags,
     /// Submit a job for each line of this file, or of standard input (`-`); {} stands for the line
-    #[arg(long, value_name = "FILE", help_heading = "Work")]
+    #[arg(long, value_name = "FILE", group = "items", help_heading = "Work")]
     each: Option<PathBuf>,
+    /// Submit a job for each combination of values, such as rate=0.1,0.01 or seed=1..3; {NAME} stands for a value (repeatable)
+    #[arg(long, value_name = "NAME=VALUES", group = "items", help_heading = "Work")]
+    #[arg(conflicts_with_all = ["header", "decimal_point", "null"])]
+    grid: Vec<String>,
     #[command(flatten)]
     format: items::FormatFlags,
-    /// With --each: run up to N lines in one job, which is faster for short commands; auto chooses N
-    #[arg(long, value_name = "N", requires = "each", help_heading = "Work")]
+    /// With --each or --grid: run up to N items in one job, which is faster for short commands; auto chooses N
+    #[arg(long, value_name = "N", requires = "items", help_heading = "Work")]
     chunk: Option<ChunkSize>,
     /// Print one id for all jobs, not the id of each
-    #[arg(long, requires = "each", help_heading = "Work")]
+    #[arg(long, requires = "items", help_heading = "Work")]
     print_batch: bool,
     #[command(flatten)]
     replace: items::ReplaceFlags,
-    /// With --each: call the webhook for each job, or once for the batch [default: batch with --webhook-form, else job]
-    #[arg(long, value_name = "UNIT", requires = "each", requires = "webhook", help_heading = "Webhooks")]
+    /// With --each or --grid: call the webhook for each job, or once for the batch [default: batch with --webhook-form, else job]
+    #[arg(long, value_name = "UNIT", requires = "items", requires = "webhook", help_heading = "Webhooks")]
     webhook_per: Option<CalledPer>,
 }
 
@@ -78,12 +82,11 @@ pub struct JobFlags {
 pub(crate) async fn run(client: &Client, mut flags: SubmitFlags) -> Outcome {
     flags.job = flags.job.or_command();
     let print_hint = |job: &JobFlags| job.unsent_files().inspect(|hint| notes::print(hint));
-    let Some(file) = &flags.each else {
+    let Some(items) = flags.items().await? else {
         let job = submit(client, &flags.job, StdinNotice::Silent).await?;
         print_hint(&flags.job);
         return client.print(&job, |job| output::line(&output::safe(&job.id)).map(|()| print_start(job)));
     };
-    let items = items::read(file, &flags.format, flags.chunk.is_some()).await?;
     let accepted = submit_each(client, &mut flags, &items).await?;
     print_hint(&flags.job);
     client.print(&accepted, |AcceptedBatch { batch, ids, .. }| {
@@ -210,6 +213,20 @@ fn payload_of_script(path: &Path) -> Result<Map<String, Value>, Failure> {
 /// Returns false if a node may be so old that a backslash in `outputs` is a part of the name.
 async fn reads_escapes(client: &Client) -> bool {
     !client.get::<Status>("/api/v1/status").await.is_ok_and(|status| status.level < each::ESCAPES_LEVEL)
+}
+
+impl SubmitFlags {
+    /// `None` for a single job.
+    async fn items(&self) -> Result<Option<each::Items>, Failure> {
+        let has_chunks = self.chunk.is_some();
+        if let Some(file) = &self.each {
+            return items::read(file, &self.format, has_chunks).await.map(Some);
+        }
+        if self.grid.is_empty() {
+            return Ok(None);
+        }
+        items::with_warnings(|found| each::Items::grid(&self.grid, has_chunks, found)).map(Some)
+    }
 }
 
 impl JobFlags {

@@ -42,11 +42,11 @@ pub(crate) struct FormatFlags {
 /// What stands for the line.
 #[derive(Debug, Default, Args)]
 pub(crate) struct ReplaceFlags {
-    /// With --each: use this in place of {}; with --header, on both sides of a name
-    #[arg(long, value_name = "TEXT", requires = "each", help_heading = "Work", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    /// With --each: use this in place of {}; with --header or --grid, on both sides of a name
+    #[arg(long, value_name = "TEXT", requires = "items", help_heading = "Work", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     replace: Option<String>,
-    /// With --each, for a path: {.} drops the ending, {/} the folder, {/.} both; {//} is the folder, {#} the number of the line
-    #[arg(long, requires = "each", help_heading = "Work")]
+    /// With --each or --grid, for a path: {.} drops the ending, {/} the folder, {/.} both; {//} is the folder, {#} the number of the line
+    #[arg(long, requires = "items", help_heading = "Work")]
     replace_parts: bool,
 }
 

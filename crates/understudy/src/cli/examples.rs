@@ -13,6 +13,7 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
             "understudy submit sh 'sleep 60; date' --name nap --timeout 2m",
             "seq 100 | understudy submit sh 'echo {}' --each - --name count",
             "understudy submit sh './fit {rate} {steps}' --here --each runs.csv --header",
+            "understudy submit --grid lr=0.1,0.01 --grid seed=1..3 -- train {lr} {seed}",
         ],
     ),
     (

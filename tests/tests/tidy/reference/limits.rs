@@ -83,6 +83,7 @@ const SECTIONS: &[(&str, &[Limit])] = &[
         Limit("Jobs of a batch, or of a run of a pipeline", PROTOCOL, "BATCH_JOBS", ""),
         Limit("Items of one chunk", "crates/chunk/src/lib.rs", "MAX_ITEMS", ""),
         Limit("Items of a list with `--chunk`", "crates/chunk/src/lib.rs", "LIST_ITEMS", ""),
+        Limit("Values of all combinations of a grid", "crates/each/src/grid.rs", "GRID_BYTES", ""),
         Limit("Request with a batch", PROTOCOL, "BATCH_BODY_BYTES", ""),
         Limit("Common payload and `private_env` of a batch, times its jobs", PROTOCOL, "BATCH_SHARED_BYTES", ""),
         Limit("`packages` of all jobs of a batch or step together, also if they are common", PROTOCOL, "BATCH_PACKAGES_BYTES", ""),
