@@ -62,3 +62,13 @@ def test_chunks_of_0_5_0_are_saved_and_continued(study):
     first = eval(study.printed(released("0.5.0", study.folder), calls, number=2))
     again = eval(study.printed(CLIENT, calls, number=4))
     assert again[:2] == first and [number for number, _ in again[2:]] == [2, 3]
+
+
+@pytest.mark.parametrize("version", list(COMMITS)[2:])
+def test_each_client_reads_the_jobs_of_the_other(study, version):
+    old = released(version, study.folder)
+    study.printed(old, 'print(*cluster.map(abs, [-1, -2, -3], chunksize=2, name="old"))')
+    assert eval(study.printed(CLIENT, 'print(cluster.find_batch("old").results())')) == [1, 2, 3]
+    ids = eval(study.printed(CLIENT, "print([job.id for job in cluster.batch(bytes, [1, 2, 3, 200_000])])"))
+    read = study.printed(old, f"print([(len(job.result()), job.output) for job in map(cluster.job, {ids})])")
+    assert eval(read) == [(size, b"") for size in (1, 2, 3, 200_000)]

@@ -29,6 +29,11 @@ def test_a_saved_login_is_used_for_its_own_servers_and_arguments_win(tmp_path, m
 
         assert submitter() == submitter(f"https://127.0.0.1:{port}") == "anna"
         assert submitter(login=f"admin@127.0.0.1:{port}") != "anna"
+        # The name of a batch means one's own, also if another person has a newer one.
+        own = Cluster().batch("true", [1], name="same")
+        other = Cluster(login=f"admin@127.0.0.1:{port}").batch("true", [1], name="same")
+        found = Cluster().find_batch("same")
+        assert found.ids == own.ids and found.results() == own.results() == other.results()
         with pytest.raises(Unauthorized):
             submitter(token="x" * 32)
         with pytest.raises(UnderstudyError, match="the token is missing"):

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 from . import _chunk_files
 from ._chunk_files import ChunkFiles
-from ._errors import JobFailed
+from ._errors import JobFailed, UnreadableResult
 from ._job import Job
 from ._receiving._reports import seconds_of
 
@@ -93,6 +93,14 @@ def with_own_files(jobs: Iterable[Job[Any]]) -> dict[ChunkFiles, list[int]]:
         if isinstance(job, Item) and not job.cancelled() and not job._error() and job._files.calls:
             found.setdefault(job._files, []).append(job._index)
     return found
+
+
+def size_by_result(chunk: Job[Any]) -> int:
+    """The number of calls of a chunk whose batch does not tell it."""
+    if chunk.state != "succeeded":
+        advice = "the chunks of another person or of an earlier client can be read once all have succeeded"
+        raise UnreadableResult(f"job {chunk.id} has an unknown number of calls; {advice}")
+    return len(Future.result(chunk))
 
 
 def items_of(chunk: Job[Any]) -> list[Job[Any]]:

@@ -15,9 +15,9 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, overload
 from urllib.parse import quote
 
-from . import _dask
+from . import _dask, _reopening
 from ._batch import Batch
-from ._chunks import Hint, auto_size, items_of, results
+from ._chunks import Hint, auto_size, items_of, results, size_by_result
 from ._errors import NotFound, UnderstudyError
 from ._fields import JobFields, StrPath, converted, split_keywords, take_size
 from ._http import Nodes, read_token
@@ -310,14 +310,42 @@ class Cluster(concurrent.futures.Executor):
         path = f"/api/v1/jobs/{quote(id, safe='')}"
         info = self._nodes.json("GET", path)
         fields = self._nodes.json("GET", f"{path}/fields")
-        module = "__main__" if "\ndef _understudy_run(" in (fields.get("payload") or "") else None
-        # Its output was for the program that has submitted it.
-        group = Group(Caller(self._caller.silenced, "nothing", {}))
-        feedback = Feedback(group, None, bool(fields.get("packages")))
-        job: Job[Any] = Job(self._nodes, info["id"], module, self._trusts_results, group.warner, feedback)
+        module = "__main__" if _reopening.is_function(fields) else None
+        feedback = self._silent_feedback(fields)
+        job: Job[Any] = Job(self._nodes, info["id"], module, self._trusts_results, feedback.group.warner, feedback)
         job._end(info)
         self._waiter.add([] if job.done() else [job])
         return job
+
+    def find_batch(self, name_or_id: str | Sequence[str]) -> Batch[Any]:
+        """The batch with this id, or the newest of this name: your own, if you have one. Raises `NotFound` otherwise.
+
+        A submission that was divided into several batches comes whole. A list of ids gives exactly those batches.
+        """
+        parts = _reopening.find(self._nodes, name_or_id)
+        feedback = self._silent_feedback(parts[0].fields)
+        warner = feedback.group.warner
+        batch: Batch[Any] = Batch(self._nodes, parts[0].info["name"], warner, feedback)
+        for part in parts:
+            batch.ids.append(part.id)
+            module = "__main__" if _reopening.is_function(part.fields) else None
+            ids, is_chunked = part.job_ids(), part.is_chunked()
+            sizes = part.chunk_sizes() if is_chunked else [1] * len(ids)
+            jobs: list[Job[Any]] = [Job(self._nodes, id, module, self._trusts_results, warner, feedback) for id in ids]
+            if not sizes:
+                self._waiter.add(jobs)
+            for job, size in zip(jobs, sizes or map(size_by_result, jobs), strict=True):
+                job._items = range(len(batch), len(batch) + size)
+                batch._jobs += items_of(job) if is_chunked else [job]
+            if sizes:
+                # Only now, because a failure names its item.
+                self._waiter.add(jobs)
+        return batch
+
+    def _silent_feedback(self, fields: Mapping[str, Any]) -> Feedback:
+        """The output of a job was for the program that has submitted it."""
+        group = Group(Caller(self._caller.silenced, "nothing", {}))
+        return Feedback(group, None, bool(fields.get("packages")))
 
     def _id_of(self, number: str) -> str:
         found = self._nodes.json("GET", f"/api/v1/jobs?number={int(number)}")["items"]

@@ -39,6 +39,9 @@ EXCLUDE_BYTES = 16 << 10
 #: Files up to this size are part of their job. Those of a batch would be repeated in each job.
 JOB_INLINE_BYTES = 256 << 10
 BATCH_INLINE_BYTES = 1 << 10
+#: In `client_env` of the first job of each batch, if a submission has several: the number of all its jobs, and after
+#: the first batch the id of that.
+PART_VARIABLE = "_UNDERSTUDY_PART"
 
 
 @dataclasses.dataclass
@@ -176,6 +179,7 @@ class Submission:
         # All jobs are made first, so that a wrong argument leaves nothing submitted.
         new = earlier = self.encode(calls, chunks, Envelope())
         sent_batches = sent_jobs = 0
+        first_id = ""
 
         def send(envelope: Envelope) -> Accepted:
             nonlocal earlier
@@ -186,14 +190,19 @@ class Submission:
             jobs = next(in_batches(left, bool(self.key), bool(self.packages)), [])
             key = self.key and f"{self.key}/{sent_batches}"
             # `send` changes the jobs, which must not move the end of a later batch.
-            answer = self.send("POST", "/api/v1/jobs/batch", {**common, "jobs": list(map(dict, jobs))}, envelope, key)
-            return Accepted(answer, encoded.items[sent_jobs : sent_jobs + len(jobs)], encoded.is_chunked)
+            jobs = list(map(dict, jobs))
+            items = encoded.items[sent_jobs : sent_jobs + len(jobs)]
+            if jobs:
+                _note_layout(jobs[0], encoded, items, first_id)
+            answer = self.send("POST", "/api/v1/jobs/batch", {**common, "jobs": jobs}, envelope, key)
+            return Accepted(answer, items, encoded.is_chunked)
 
         while sent_jobs < len(new.jobs):
             accepted = self._with_replay(send, new.envelope)
             if earlier.envelope.encoding < Encoding.V0_6 and chunks.size > 1:
                 # Those chunks have other sizes and results, so the rest must be like them.
                 new = earlier
+            first_id = first_id or accepted.answer["batch"]
             sent_batches += 1
             sent_jobs += len(accepted.items)
             yield accepted
@@ -296,6 +305,18 @@ class Submission:
         if encoder.encoding >= Encoding.V0_6 and _caller.has_room(variables):
             variables[CALLER_VARIABLE] = f"{_caller.versions.line(encoder.named_packages)}\n{self._logging}"
         return variables
+
+
+def _note_layout(job: dict[str, Any], encoded: Encoded, items: list[range], first_id: str) -> None:
+    """Gives the first job of a batch what `Cluster.find_batch` needs. That counts for neither key nor cache."""
+    variables = dict(job.get("client_env", {}))
+    if len(items) < len(encoded.items):
+        variables[PART_VARIABLE] = f"{len(encoded.items)} {first_id}".strip()
+    # Any other variable would need a further fork server. The runners of earlier clients expect two lines.
+    if encoded.is_chunked and CALLER_VARIABLE in variables and encoded.envelope == Envelope():
+        variables[CALLER_VARIABLE] += f"\n{len(items[0])} {len(items[-1])}"
+    if variables:
+        job["client_env"] = variables
 
 
 def in_chunks(calls: Iterable[tuple[Any, ...]], size: int) -> Iterator[tuple[list[tuple[Any, ...]], range]]:

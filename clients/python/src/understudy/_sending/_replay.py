@@ -90,7 +90,7 @@ def _of_function(nodes: Nodes, fields: dict[str, Any]) -> Envelope:
     elif preloaded and preloaded[0]:
         cloudpickle = preloaded[0]
     else:
-        cloudpickle = _cloudpickle_in_stdin(nodes, fields)
+        cloudpickle = call_in_stdin(nodes, fields).get("cloudpickle", "")
     top = _variable(script, "top")
     files = {}
     for name in [runner, cloudpickle, *_INPUT.findall(top)]:
@@ -114,13 +114,12 @@ def _variable(script: str, name: str) -> str:
     return found[1] if found else ""
 
 
-def _cloudpickle_in_stdin(nodes: Nodes, fields: dict[str, Any]) -> Part:
+def call_in_stdin(nodes: Nodes, fields: dict[str, Any]) -> dict[str, Any]:
     """Empty if a stored standard input has expired. Somebody else may have written it, so it is not trusted."""
     content = io.BytesIO(base64.b64decode(fields.get("stdin_base64") or ""))
     try:
         if stored := fields.get("stdin"):
             nodes.download(f"/api/v1/files/{stored['file'].removeprefix('sha256:')}", content)
-        part: Part = unpickled(content.getvalue(), "", is_trusted=False, classes={})["cloudpickle"]
+        return dict(unpickled(content.getvalue(), "", is_trusted=False, classes={}))
     except (Refused, UnreadableResult, EOFError, pickle.UnpicklingError):
-        return ""
-    return part
+        return {}

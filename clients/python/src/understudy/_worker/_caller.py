@@ -17,7 +17,8 @@ import sys
 from typing import Any
 
 #: In `client_env`, which counts for neither key nor cache. Its first line has a word `NAME=VERSION[:MODULE,…]` for each
-#: distribution, and its second line the settings of `logging` as JSON.
+#: distribution, and its second line the settings of `logging` as JSON. In the first job of a batch of chunks, a third
+#: line has the number of calls in the first and in the last chunk, for `Cluster.find_batch`.
 CALLER_VARIABLE = "_UNDERSTUDY_CALLER"
 
 
@@ -193,7 +194,7 @@ class Caller:
         if text == self.text:
             return
         self.text = text
-        packages, _, logging = text.partition("\n")
+        packages, logging, *_ = f"{text}\n".split("\n")
         if packages != self.packages.line:
             self.packages = CallerPackages(packages, self.packages.installed)
         if logging != self.logging.line:
