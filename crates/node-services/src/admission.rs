@@ -7,6 +7,7 @@ mod keys;
 mod level;
 pub mod packages;
 mod parents;
+mod same_output;
 pub mod secrets;
 pub mod warnings;
 pub mod workdir;

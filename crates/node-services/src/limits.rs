@@ -38,6 +38,8 @@ pub(crate) const RESOLVE_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) const RESOLVE_ERROR_PAUSE: Duration = Duration::from_secs(10);
 /// Among so many first jobs of a batch, one that has succeeded is looked for, to compare a retry with it.
 pub(crate) const SEARCHED_SIBLINGS: usize = 100;
+/// Most jobs and outputs of theirs that are searched for equal names in one request.
+pub(crate) const COMPARED_OUTPUTS: usize = 50_000;
 /// How long a read waits for the earlier and later runs of its jobs. After that it is answered without them.
 pub(crate) const RUNS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a request looks for the result of a cancelled chunk, and how long it waits before each look. Together they exceed the

@@ -336,3 +336,38 @@ async fn a_job_with_stored_results_says_until_when_they_are_kept() {
         ("2023-11-14", "2023-11-21")
     );
 }
+
+#[tokio::test]
+async fn inputs_from_jobs_with_one_output_get_a_warning_unless_it_is_left_out_or_a_folder() {
+    let (app, _node) = start();
+    let has_warning = |answer: Value| codes(&answer).contains(&"same-output");
+    for (outputs, pattern, expected) in [
+        (["a.json", "a.json"], None, true),
+        (["a.json", "a.json"], Some("*.{csv,json}"), true),
+        (["out/a.json", "out/a.json"], Some("out/"), true),
+        (["a.json", "a.json"], Some("*.csv"), false),
+        (["a.json", "b.json"], None, false),
+        (["*.json", "*.json"], None, false),
+        (["out/", "out"], None, false),
+        (["lr0.1", "lr0.1"], None, false),
+        (["a.zarr", "a.zarr"], Some("a.zarr/"), false),
+    ] {
+        let jobs = outputs.map(|name| json!({"class": "sh", "outputs": [name]}));
+        let sweep = post(&app, "/jobs/batch", json!({"name": "sweep", "jobs": jobs})).await;
+        let source = |job: &Value| json!({"job": job, "pattern": pattern});
+        let [one, other] = [0, 1].map(|index| source(&sweep["ids"][index]));
+        for (sources, expected) in [
+            (json!([source(&sweep["batch"])]), expected),
+            (json!([one, other]), expected),
+            (json!([one, one]), false),
+        ] {
+            let answer = post(&app, "/jobs", json!({"class": "sh", "input_from": sources})).await;
+            assert_eq!(has_warning(answer), expected, "{outputs:?} {sources}");
+        }
+    }
+    for (output, expected) in [("a.json", true), ("{}.json", false)] {
+        let fit = json!({"name": "fit", "class": "sh", "each": ["1", "2"], "outputs": [output]});
+        let steps = json!([fit, {"name": "sum", "class": "sh", "needs": ["fit"]}]);
+        assert_eq!(has_warning(post(&app, "/pipelines", json!({"steps": steps})).await), expected);
+    }
+}

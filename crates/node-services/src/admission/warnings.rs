@@ -9,7 +9,7 @@ use protocol::{
     BUILT_IN_CLASSES, BatchRecord, FileSum, JobExtensions, JobSpec, JobState, Request, Warning, WarningCode,
 };
 
-use super::{feasibility, packages};
+use super::{feasibility, packages, same_output};
 use crate::NodeClient;
 use crate::limits::SEARCHED_SIBLINGS;
 
@@ -27,6 +27,7 @@ pub(super) fn are_possible(request: &Request) -> bool {
     let may_have = |job: &Arc<JobSpec>| {
         !job.extensions.warnings.is_empty()
             || job.extensions.retry_of.is_some()
+            || !job.extensions.input_from.is_empty()
             || ignores_files(job)
             || packages::are_ignored(job)
     };
@@ -48,6 +49,7 @@ pub(super) async fn collect(client: &NodeClient, request: &mut Request) -> Reque
         counts.add(job.extensions.warnings.iter().cloned());
     }
     counts.add(packages::warnings(client, request.jobs(), matches!(request, Request::Schedule(_))).await);
+    counts.add(same_output::warning(client, request).await);
     let mut unsatisfiable = None;
     if matches!(request, Request::SubmitAll(_) | Request::SubmitBatch(_)) {
         let warning = feasibility::of_batch(client, request.jobs()).await;
