@@ -40,6 +40,9 @@ pub(super) const EVENT_BACKLOG: usize = 64;
 pub(super) const CATCH_UP_PATIENCE: Duration = Duration::from_secs(2);
 /// How many failed or blocked jobs are searched for the dependents of retried ones.
 pub(super) const SCANNED_JOBS: usize = 20_000;
+/// How long the retry of a batch searches for failed dependents outside it, and how many of them its warning names.
+pub(super) const DEPENDENTS_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const NAMED_DEPENDENTS: usize = 50;
 /// Longest time between two beats of an event stream.
 pub(super) const BEAT_EVERY: Duration = Duration::from_secs(1);
 /// Shortest time between two beats. A change is told by the next one.

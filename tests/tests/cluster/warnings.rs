@@ -159,3 +159,20 @@ fn up_names_the_settings_that_it_replaces() {
         said.lines().filter_map(|line| line.split_once(" is ignored")?.0.rsplit(' ').next()).collect();
     assert_eq!(keys, ["node.listen", "chaos.enabled"], "{said}");
 }
+
+#[tokio::test]
+async fn a_batch_retry_names_the_command_for_the_jobs_that_stay_failed() {
+    let cluster = Cluster::start(Plan::of(1)).await;
+    let script = "fit=$(seq 2 | understudy submit sh 'cat ready' --here --each - --name fit --max-attempts 1 --print-batch)
+        sum=$(understudy submit --after $fit --name sum echo sum)
+        understudy submit --after $sum --name mail echo mail
+        seq 60 | understudy submit --after $fit --name plot --each - echo {}
+        understudy submit --after $(understudy submit --max-attempts 1 -- false) echo unrelated
+        understudy wait fit mail plot latest || touch ready";
+    said(&cluster, script);
+    let warning = said(&cluster, "understudy batch retry fit 2>&1 >/dev/null");
+    assert!(warning.starts_with("warning: 62 jobs outside the batch"), "{warning}");
+    let (_, command) = warning.rsplit_once(": ").expect("a command");
+    quiet(&cluster, command.trim_end_matches("[failed-dependents]"));
+    quiet(&cluster, "understudy wait sum mail plot");
+}

@@ -1,6 +1,8 @@
 //! `POST /batches/{id}/retry`: submits again what did not succeed, as the next round of the batch. This node reads the old jobs,
 //! also from history, and the leader decides. `/resubmit` does the same with changes.
 
+mod failed_dependents;
+
 use std::sync::Arc;
 
 use api_types::AcceptedBatch;
@@ -79,7 +81,12 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
         return Err(problem::outcome_unknown(Some(id)));
     }
     let reply = reply(&context, Some(id), (first, jobs as usize), has_final).await;
-    let reply = AcceptedBatch { round: Some(record.round + 1), warnings: admitted.warnings.all, ..reply };
+    let mut warnings = admitted.warnings.all;
+    let retried = old.iter().copied().zip(first.following(old.len())).collect();
+    if let Some(warning) = failed_dependents::warning(&context, &record, retried, &options.caller).await {
+        warnings.push(warning.into());
+    }
+    let reply = AcceptedBatch { round: Some(record.round + 1), warnings, ..reply };
     Ok(response::created(response::json(&reply), replayed))
 }
 

@@ -105,7 +105,7 @@ async fn follow_steps(
 
 /// A confirmed state in which no job is about to fail because of a parent, or the one after [`APPLY_PATIENCE`]. Dependents fail a moment
 /// after their parents, and a script may be quicker than that.
-async fn settled_view(context: &ApiContext) -> Result<NodeView, Problem> {
+pub(crate) async fn settled_view(context: &ApiContext) -> Result<NodeView, Problem> {
     let deadline = Instant::now() + APPLY_PATIENCE;
     loop {
         let view = bulk::confirmed_view(context, CONFIRM_PATIENCE).await?;
@@ -122,7 +122,7 @@ async fn settled_view(context: &ApiContext) -> Result<NodeView, Problem> {
 }
 
 /// The jobs since `from_ms` that have failed because of their parents, with those. Looks through at most [`SCANNED_JOBS`] failed ones.
-async fn failed_dependents(
+pub(crate) async fn failed_dependents(
     context: &ApiContext,
     view: &NodeView,
     from_ms: u64,
