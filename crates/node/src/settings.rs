@@ -43,7 +43,7 @@ pub struct Settings {
     pub idle_timeout_ms: Option<u64>,
     /// An ephemeral node leaves so long after its start.
     pub time_limit_ms: Option<u64>,
-    /// What Slurm has given to an ephemeral node.
+    /// What Slurm has given to an ephemeral node, and whether other nodes share the machine.
     pub allocation: executor::Allocation,
     /// HTTP addresses (`HOST:PORT`) of nodes to ask for the cluster.
     pub join: Vec<String>,

@@ -26,7 +26,7 @@ mod webhooks;
 mod written;
 
 pub(crate) use self::check::{host, host_and_port, host_name, name, tcp_host};
-pub(crate) use self::flags::SET_UP_FLAG;
+pub(crate) use self::flags::{SET_UP_FLAG, SHARED_FLAG};
 pub(crate) use self::gpus::{CUDA_FILE, limit_gpus, take_cuda};
 pub(crate) use self::isolation::probe_isolation;
 pub(crate) use self::node_settings::{NodeFlags, Role, read, read_to_start, shown, shown_with_origins};

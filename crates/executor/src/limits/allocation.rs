@@ -1,4 +1,4 @@
-//! The part of a machine that Slurm has given to this process, by Slurm's variables. Many sites have no cgroup that would tell.
+//! The part of a machine that this process has. Under Slurm it is read from variables, because many sites have no cgroup that would tell.
 
 /// An allocation. What Slurm does not say is `None`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -9,6 +9,8 @@ pub struct Allocation {
     pub memory_bytes: Option<u64>,
     /// When it ends, in milliseconds since 1970.
     pub end_wall_ms: Option<u64>,
+    /// Other nodes use the same cores and memory, as under `up`.
+    pub is_shared: bool,
 }
 
 impl Allocation {
@@ -36,6 +38,7 @@ impl Allocation {
             cores: cores.and_then(|cores| u32::try_from(cores).ok()),
             memory_bytes: memory_mib.map(|mib| mib.saturating_mul(1 << 20)),
             end_wall_ms: number("SLURM_JOB_END_TIME").map(|seconds| seconds.saturating_mul(1_000)),
+            is_shared: false,
         }
     }
 }
@@ -67,7 +70,11 @@ mod tests {
         ];
         for (variables, cores, memory_mib) in cases {
             let memory_bytes = memory_mib.map(|mib: u64| mib << 20);
-            assert_eq!(read(variables), Allocation { cores, memory_bytes, end_wall_ms: None }, "{variables}");
+            assert_eq!(
+                read(variables),
+                Allocation { cores, memory_bytes, ..Allocation::default() },
+                "{variables}"
+            );
         }
         assert_eq!(read("JOB_ID=1 JOB_END_TIME=1800000000").end_wall_ms, Some(1_800_000_000_000));
     }

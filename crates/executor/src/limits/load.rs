@@ -5,7 +5,8 @@
 //! memory      limit in the cgroup?  yes: the cgroup's use and limit     no: the machine's
 //! pressure    files in the cgroup?  yes: the cgroup's                   no: the machine's
 //! ```
-//! An [`Allocation`] lowers both totals. The memory in use is then that of the node and its child processes.
+//! An [`Allocation`] lowers both totals. The memory in use is then that of the node and its child processes. So it is for
+//! nodes that share a machine, until that is nearly full.
 //!
 //! Pressure is how long work waited for a processor or for memory (the kernel's pressure stall information).
 //!
@@ -35,6 +36,8 @@ const LEAST_INTERVAL: Duration = Duration::from_millis(20);
 /// Calls in a row with falling processor time before the lower value is accepted. A process that is reaped between two reads is
 /// missing from only one sum. A process that left the tree stays missing.
 const MAX_DIPS: u32 = 8;
+/// From this use of its memory on, a shared machine is full for each of its nodes, whoever has filled it.
+const FULL_PERCENT: u64 = 90;
 
 /// Measures the node's load.
 #[derive(Debug)]
@@ -92,6 +95,9 @@ impl LoadMeter {
         if let Some(allocated) = self.allocation.memory_bytes.filter(|bytes| *bytes < memory_total_bytes) {
             memory_total_bytes = allocated;
             memory_used_bytes = self.own_memory_bytes().min(allocated);
+        } else if self.allocation.is_shared && memory_used_bytes < memory_total_bytes / 100 * FULL_PERCENT {
+            // The sum has shared pages once for each forked process.
+            memory_used_bytes = self.own_memory_bytes().min(memory_used_bytes);
         }
         let cores_milli = self.cores_milli;
         let (used, mut cpu_total_milli) = match self.cgroup.cpu(cores_milli) {
@@ -170,11 +176,17 @@ impl LoadMeter {
         (total.saturating_sub(system.available_memory()), total)
     }
 
+    /// Returns this process and its descendants, parents first.
+    fn own_processes(&self) -> Vec<i32> {
+        let own_pid = getpid().as_raw();
+        let is_alone = self.proc == Path::new(PROC) && has_no_children();
+        if is_alone { vec![own_pid] } else { tree(&self.proc, own_pid, PROCESSES) }
+    }
+
     /// Returns the processor time of this process and all its descendants, including ended ones. The time of a reaped process
     /// moves to its parent's sum. Parents are read first, so a move during the reads may be missed once but never counts twice.
     fn used_us(&self) -> u64 {
-        let (own_pid, alone) = (getpid().as_raw(), self.proc == Path::new(PROC) && has_no_children());
-        let processes = if alone { vec![own_pid] } else { tree(&self.proc, own_pid, PROCESSES) };
+        let processes = self.own_processes();
         let ticks = processes.iter().filter_map(|pid| {
             let stat = stat(&self.proc, *pid)?;
             Some(stat.own_ticks + stat.ended_children_ticks)
@@ -185,7 +197,7 @@ impl LoadMeter {
     /// Returns the memory of this process and all its descendants, without what they map from files.
     fn own_memory_bytes(&self) -> u64 {
         let mut bytes = 0;
-        for pid in tree(&self.proc, getpid().as_raw(), PROCESSES) {
+        for pid in self.own_processes() {
             // A process may end meanwhile.
             let Ok(status) = fs::read_to_string(self.proc.join(pid.to_string()).join("status")) else {
                 continue;

@@ -13,6 +13,8 @@ use super::values::{Layer, Values};
 
 /// With this flag, `init` and `join` tell the node that they execute how it was set up.
 pub(crate) const SET_UP_FLAG: &str = "set-up";
+/// The hidden flag by which `up` tells a node that others run on its machine.
+pub(crate) const SHARED_FLAG: &str = "shares-machine";
 
 /// The flags of the table `T`, and the two that every server has: `--config` and `--leash`.
 #[derive(Debug)]
@@ -30,6 +32,11 @@ impl<T: Table> Flags<T> {
     /// Returns true if a node that is to restart asks how this program would start.
     pub(crate) fn checks_restart(&self) -> bool {
         self.given.matches.get_flag(CHECK_FLAG)
+    }
+
+    /// Returns true if [`SHARED_FLAG`] is given.
+    pub(super) fn shares_machine(&self) -> bool {
+        self.given.matches.get_flag(SHARED_FLAG)
     }
 
     /// The settings file.
@@ -70,6 +77,7 @@ impl<T: Table> Args for Flags<T> {
             .arg(below(rows.first().map_or(OPTIONS, |row| row.heading), config))
             .args(rows.iter().flat_map(|row| row.flags.iter().map(|flag| below(row.heading, flag.clone()))))
             .arg(Arg::new(SET_UP_FLAG).long(SET_UP_FLAG).hide(true))
+            .arg(Arg::new(SHARED_FLAG).long(SHARED_FLAG).action(ArgAction::SetTrue).hide(true))
             .arg(Arg::new(CHECK_FLAG).long(CHECK_FLAG).action(ArgAction::SetTrue).hide(true))
             .arg(
                 leash

@@ -99,7 +99,7 @@ pub(super) fn checked(
         let mut values = flags.values([defaults, broker_yaml.values.clone()].concat())?;
         values.name_file_of(&cuda, &cuda_file);
         values.name_file_of(&broker_yaml.values, file);
-        let mut settings = build(&values, role, is_set_up)?;
+        let mut settings = build(flags, &values, role, is_set_up)?;
         if let Some(recodex) = &mut settings.recodex {
             if !is_required {
                 may_serve(recodex)?;
@@ -113,7 +113,7 @@ pub(super) fn checked(
         return with_broker_file(&file, true);
     }
     if values.has("recodex") || !default_file.exists() {
-        return Ok((build(&values, role, is_set_up)?, values));
+        return Ok((build(flags, &values, role, is_set_up)?, values));
     }
     with_broker_file(default_file, false).or_else(|Failure { message: why, .. }| {
         let unused_recodex_file = Some(format!(
@@ -121,12 +121,12 @@ pub(super) fn checked(
              or none",
             default_file.display()
         ));
-        Ok((Settings { unused_recodex_file, ..build(&values, role, is_set_up)? }, values))
+        Ok((Settings { unused_recodex_file, ..build(flags, &values, role, is_set_up)? }, values))
     })
 }
 
 /// `is_set_up`: `init` or `join` has written the settings.
-fn build(values: &Values, role: Role, is_set_up: bool) -> Result<Settings, Failure> {
+fn build(flags: &NodeFlags, values: &Values, role: Role, is_set_up: bool) -> Result<Settings, Failure> {
     let (listen_host, http_port) = values.get(&row::LISTEN)?;
     let guess = guess(values, &listen_host)?;
     let advertise = advertised(values, &listen_host, guess.as_ref())?;
@@ -148,7 +148,7 @@ fn build(values: &Values, role: Role, is_set_up: bool) -> Result<Settings, Failu
         advertise_is_guessed: guess.is_some(),
         founds: role == Role::Master,
         ephemeral: values.get(&row::EPHEMERAL)?,
-        allocation: allocation(values)?,
+        allocation: Allocation { is_shared: flags.shares_machine(), ..allocation(values)? },
         idle_timeout_ms: values.get(&row::IDLE_TIMEOUT)?,
         time_limit_ms: values.get(&row::TIME_LIMIT)?,
         join,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use super::LoadMeter;
+use super::{Allocation, LoadMeter};
 
 /// Creates a root folder with these files.
 fn root(files: &[(&str, &str)]) -> TempDir {
@@ -178,4 +178,27 @@ fn pressure_is_the_cgroups_else_the_machines_else_none() {
     assert_eq!(pressures(), (1_000, 0), "what cannot be read is not there");
     write(root.path(), "sys/fs/cgroup/a/memory.pressure", &some("7.50"));
     assert_eq!(pressures(), (1_000, 75));
+}
+
+#[test]
+fn a_node_on_a_shared_machine_counts_its_own_memory_until_the_machine_is_full() {
+    let me = std::process::id();
+    let root = root(&[
+        ("proc/self/cgroup", "0::/\n"),
+        ("sys/fs/cgroup/memory.max", "100000000\n"),
+        (&format!("proc/{me}/status"), "RssAnon: 1000 kB\n"),
+        (&format!("proc/{me}/task/{me}/children"), "900001 "),
+        ("proc/900001/status", "RssAnon: 9000 kB\n"),
+    ]);
+    for (is_shared, of_machine, expected) in [
+        (false, "89000000", 89_000_000),
+        (true, "89000000", 10_240_000),
+        (true, "90000000", 90_000_000),
+        (true, "5000000", 5_000_000),
+    ] {
+        write(root.path(), "sys/fs/cgroup/memory.current", of_machine);
+        let allocation = Allocation { is_shared, ..Allocation::default() };
+        let load = LoadMeter::new(root.path(), root.path()).within(allocation).load();
+        assert_eq!((load.memory_used_bytes, load.memory_total_bytes), (expected, 100_000_000));
+    }
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use client_cli::exit::Failure;
 
 use super::UpFlags;
-use crate::settings::SettingsFile;
+use crate::settings::{SHARED_FLAG, SettingsFile};
 
 /// Default for the first port, which serves the pages.
 pub(super) const PORT: u16 = 3001;
@@ -214,6 +214,7 @@ impl NodePlan {
             self.add(&format!("--{link}-port"), port);
         }
         self.args.extend(flags.isolate.then(|| "--isolate".to_string()));
+        self.args.push(format!("--{SHARED_FLAG}"));
         // All nodes run on one machine, so one of them offers what jobs can reserve there.
         let offers_machine = self.name == if flags.workers == 0 { "master" } else { "worker1" };
         // A machine has the ports of a ReCodEx broker only once, so only the master may use them, if the settings file says so.
@@ -354,6 +355,7 @@ mod tests {
                 (node.name.as_str(), 5, 3, true)
             );
             assert!(settings.cluster_key.is_some());
+            assert!(settings.allocation.is_shared);
             assert!(settings.webhooks.allow.check("http://10.1.2.3/").is_ok());
             assert_eq!(settings.webhooks.pages.as_deref(), Some("http://127.0.0.1:3001"));
             assert_eq!(settings.join.len(), if k == 0 { 0 } else { 4 });
