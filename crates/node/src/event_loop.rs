@@ -1,6 +1,7 @@
 //! One run of a node: everything that `/stop` closes and drops, and the event loop that drives the node core.
 
 mod batching;
+mod lag_log;
 mod long_iteration;
 mod restart;
 
@@ -23,6 +24,7 @@ use crate::inbox::{EventReceivers, event_channels};
 use crate::signals::{NodeSignals, Shutdown};
 use crate::stop_warning;
 use batching::BatchDeadline;
+use lag_log::LagLog;
 use restart::RestartProgress;
 
 /// Limit of events of one kind in an iteration. The rest waits for the next iteration.
@@ -31,8 +33,6 @@ pub(crate) const ITERATION_EVENTS: usize = 512;
 const ITERATION_TIME: Duration = Duration::from_millis(5);
 /// Limit of rounds in an iteration in which attempts that need no time end and free their slots for others.
 const IMMEDIATE_ROUNDS: usize = 128;
-/// A tick that is later than this is logged.
-const LOGGED_LAG: Duration = Duration::from_millis(100);
 /// Time after the drain deadline in which a node ends its attempts and returns them.
 const RETURN_TIME: Duration = Duration::from_secs(3);
 
@@ -67,6 +67,7 @@ pub(crate) struct EventLoop {
     next_tick: Instant,
     /// Ticks for which the last wait was not to end ([`NodeCore::idle_ticks`]).
     idle_ticks: u32,
+    lag_log: LagLog,
     watchdog: Watchdog,
     /// How long a leader waits for more commands in a log entry.
     batch_deadline: BatchDeadline,
@@ -122,6 +123,7 @@ impl EventLoop {
             election,
             next_tick,
             idle_ticks: 0,
+            lag_log: LagLog::default(),
             watchdog,
             batch_deadline: BatchDeadline::default(),
             restart: RestartProgress::default(),
@@ -295,7 +297,7 @@ impl EventLoop {
             if late > self.election {
                 self.core.handle(Input::LoopLate, wall_ms);
             }
-            if late > LOGGED_LAG {
+            if self.lag_log.admits(late, now) {
                 tracing::warn!(name: "lag", "the event loop was {} ms late", late.as_millis());
             }
             self.next_tick = now + self.tick.saturating_sub(late.min(self.tick / 2));
