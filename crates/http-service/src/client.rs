@@ -66,6 +66,8 @@ pub struct ApiClient {
     preferred: AtomicUsize,
     /// Called when no server accepts a request while a retry is still possible.
     notice: Option<fn(&str)>,
+    /// Silence is reported once, because on a busy machine every request of a command is late.
+    has_reported_silence: AtomicBool,
     /// Added to the notice if nothing listens on this machine.
     advice_if_absent: &'static str,
 }
@@ -148,6 +150,7 @@ impl ApiClient {
             token: None,
             preferred: AtomicUsize::new(0),
             notice: None,
+            has_reported_silence: AtomicBool::new(false),
             advice_if_absent: "",
         })
     }
@@ -294,7 +297,8 @@ impl ApiClient {
                 (notices.of_silence.take(), format!("no node has answered yet at {}", servers.join(", ")))
             }
         };
-        if let Some(notice) = notice {
+        let Some(notice) = notice else { return };
+        if answer.is_some() || !self.has_reported_silence.swap(true, Ordering::Relaxed) {
             notice(&format!("{text}{suffix}{advice}"));
         }
     }

@@ -184,3 +184,15 @@ async fn the_error_of_a_proxy_does_not_repeat_a_message_or_a_health_check() {
         assert!(error.ends_with("a proxy got no answer from the node (504 Gateway Timeout)"), "{error}");
     }
 }
+
+#[test]
+fn silence_is_reported_once_for_all_requests() {
+    static NOTICES: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    let api = ApiClient::new(vec![CLOSED_ADDRESS.to_owned()]).unwrap();
+    let api = api.with_notice(|text| NOTICES.lock().unwrap().push(text.to_string()));
+    for answer in [None, None, Some("refused".to_string())] {
+        let mut notices = Notices { of_silence: api.notice, of_answer: api.notice };
+        api.notify(&mut notices, answer.as_ref(), Duration::ZERO, "");
+    }
+    assert_eq!(*NOTICES.lock().unwrap(), ["no node has answered yet at http://127.0.0.1:1", "refused"]);
+}
