@@ -66,6 +66,11 @@ def browser():
     return opened
 
 
+def store_of(url):
+    host, port = url.rsplit(":", 1)
+    return f"{host}:{int(port) + 2}"
+
+
 def curl(url, data=None, headers=None):
     headers = headers or ({"content-type": "text/plain"} if data else {})
     request = urllib.request.Request(url, data, headers)

@@ -6,14 +6,9 @@ import socket
 import unittest
 
 from playwright.sync_api import expect
-from support import EVIL, PATIENCE_MS, BrowserTest, Cluster, curl, read, send
+from support import EVIL, PATIENCE_MS, BrowserTest, Cluster, curl, read, send, store_of
 
 NAMES = "links => links.map(link => getComputedStyle(link, '::after').content)"
-
-
-def store_of(url):
-    host, port = url.rsplit(":", 1)
-    return f"{host}:{int(port) + 2}"
 
 
 def push_line(url, text):

@@ -11,7 +11,7 @@ import unittest
 import sample
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
-from support import PATIENCE_MS, PICTURES, BrowserTest, Cluster, browser, cluster, curl
+from support import PATIENCE_MS, PICTURES, BrowserTest, Cluster, browser, cluster, curl, store_of
 
 RULES = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]
 PAGE_BYTES = 100_000
@@ -82,6 +82,23 @@ class Walk(BrowserTest):
         self.refused(404)
         expect(page.get_by_role("link", name="Go to the jobs")).to_be_visible()
         self.checked(page)
+
+    def test_axe_finds_nothing_in_the_log_of_any_process(self):
+        job = self.job(**{"class": "echo"})["id"]
+        page = self.context().new_page()
+        for url in [self.url, self.cluster.nodes[0]["url"], store_of(self.url)]:
+            for query, width in [("limit=30", 1280), (f"job={job}", 360)]:
+                with self.subTest(url=url, query=query):
+                    page.set_viewport_size({"width": width, "height": 900})
+                    page.goto(f"{url}/logging?{query}")
+                    expect(page.locator("#log time").first).to_be_visible(timeout=PATIENCE_MS)
+                    page.evaluate("scrollTo(0, 0)")
+                    page.emulate_media(color_scheme="light")
+                    self.checked(page)
+                    page.emulate_media(color_scheme="dark")
+                    self.checked(page, ["color-contrast", "link-in-text-block"])
+                    self.assertEqual(page.locator("time:not([datetime])").count(), 0)
+                    self.assertLessEqual(page.evaluate("document.documentElement.scrollWidth"), width)
 
     def test_a_phone_shows_every_page_without_scrolling_sideways(self):
         def check(page, _):

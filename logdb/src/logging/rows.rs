@@ -135,5 +135,5 @@ pub(super) fn colour_class(number: Option<u32>) -> String {
 fn time_html(time_ms: u64) -> String {
     let text = time_text(time_ms);
     let (day, clock) = text.split_at(text.find('T').map_or(0, |at| at + 1));
-    format!("<time><span class=\"day\">{day}</span>{clock}</time>")
+    format!("<time datetime=\"{text}\"><span class=\"day\">{day}</span>{clock}</time>")
 }
