@@ -114,7 +114,7 @@ class Pages(BrowserTest):
         box = page.locator(f'[data-node="{worker}"]')
         page.get_by_role("button", name=f"Stop {worker}").click()
         expect(page.locator("#confirm")).to_be_visible()
-        page.get_by_role("button", name="Cancel").click()
+        page.get_by_role("button", name="Go back").click()
         expect(page.locator("#confirm")).to_be_hidden()
         expect(box).to_have_attribute("data-stopped", "false")
         page.get_by_role("button", name=f"Stop {worker}").click()

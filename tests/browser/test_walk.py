@@ -71,7 +71,7 @@ class Walk(BrowserTest):
             self.checked(page, ["color-contrast", "link-in-text-block"])
             if name == "cluster":
                 page.get_by_role("button", name=re.compile("^Stop ")).first.click()
-                expect(page.get_by_role("button", name="Cancel")).to_be_focused()
+                expect(page.get_by_role("button", name="Go back")).to_be_focused()
                 self.checked(page)
 
         self.walk(check, viewport={"width": 1280, "height": 900})
