@@ -252,7 +252,7 @@
     // A leader steps down because it misses the others, so it knows before they are asked.
     if (beat.quorum || (beat.electing && !wasLeader && loss !== "quorum")) setLoss("", "");
     else setLoss("quorum", "No majority of the voters can be reached since " + clock(new Date(at))
-      + ": new jobs wait, reads still work, and what is shown may be old.");
+      + ": new jobs are refused, reads still work, and what is shown may be old.");
     const now = [beat.rev, beat.leader, beat.term, beat.nodes].join(" ");
     if (now !== seen && main.dataset.news !== "false") isStale = true;
     seen = now;

@@ -78,7 +78,9 @@ impl Frame {
 /// Returns a warning for the top of the page if the cluster cannot accept jobs.
 fn alert(status: &Status) -> Option<String> {
     if !status.quorum && !status.is_electing() {
-        return Some("No majority can be reached: new jobs wait, and what is shown may be old.".to_string());
+        return Some(
+            "No majority can be reached: new jobs are refused, and what is shown may be old.".to_string(),
+        );
     }
     if let Some(why) = &status.refuses_jobs {
         return Some(format!("New jobs are refused: {why}."));

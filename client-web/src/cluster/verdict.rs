@@ -45,14 +45,14 @@ impl Verdict {
             return verdict(
                 "lost",
                 "There is no majority.",
-                format!("{count}, {needed} are needed. New jobs wait; reads still work."),
+                format!("{count}, {needed} are needed. New jobs are refused; reads still work."),
             );
         }
         if !status.quorum {
             return verdict(
                 "lost",
                 "There is no leader.",
-                format!("{count}, but have not elected a leader. New jobs wait; reads still work."),
+                format!("{count}, but have not elected a leader. New jobs are refused; reads still work."),
             );
         }
         let is_safe = !losses.items.is_empty() && losses.items.iter().all(|loss| loss.failing == 0);
