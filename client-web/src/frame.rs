@@ -69,6 +69,18 @@ impl Frame {
         When::new(&last?.since, self.now_ms)
     }
 
+    /// Names the nodes that are stopped or silent. A phone shows the list of nodes only further down.
+    pub(crate) fn nodes_down(&self) -> Option<String> {
+        let down = self.status.nodes.iter().filter(|node| node.stopped || !node.alive);
+        let names: Vec<&str> = down.map(|node| node.name.as_str()).collect();
+        match names[..] {
+            [] => None,
+            [name] => Some(format!("{name} is down")),
+            [first, second] => Some(format!("{first} and {second} are down")),
+            [first, ..] => Some(format!("{first} and {} more nodes are down", names.len() - 1)),
+        }
+    }
+
     /// Name of the leader, or `none`.
     pub(crate) fn leader(&self) -> &str {
         self.status.leader.as_deref().unwrap_or("none")
@@ -189,6 +201,16 @@ pub(crate) async fn accepted(api: &Api, job: &Job, page: &str) -> Shown {
         onward: "Go to the job",
         back: page,
     }))
+}
+
+/// The same for a new batch.
+pub(crate) async fn batch_accepted(api: &Api, warnings: Warnings, page: &str) -> Shown {
+    if warnings.is_empty() {
+        return redirect(page);
+    }
+    let frame = Frame::load(api, "batches").await;
+    let said = "The batch is accepted";
+    Ok(rendered(&DonePage { frame, said, warnings, onward: "Go to the batch", back: page }))
 }
 
 pub(crate) fn rendered(page: &impl Template) -> Response {

@@ -84,6 +84,20 @@ class ClusterPage(BrowserTest):
         answers = lambda node: node["alive"] and not node.get("unconfirmed")
         self.until(lambda: all(map(answers, self.api("/status")["nodes"])), page)
 
+    def test_a_phone_names_a_stopped_node_on_the_first_screen(self):
+        self.well()
+        self.job(**{"class": "echo"})
+        pages = [self.live(self.page(viewport={"width": 360, "height": 640}), path) for path in ["/", "/cluster"]]
+        node = next(node for node in self.api("/nodes")["items"] if node["role"] != "leader")
+        curl(node["url"] + "/stop")
+        try:
+            for page in pages:
+                expect(page.get_by_text(f"{node['name']} is down")).to_be_in_viewport(timeout=PATIENCE_MS)
+        finally:
+            curl(node["url"] + "/stop")
+        for page in pages:
+            expect(page.locator(".nodes-down")).to_have_count(0, timeout=PATIENCE_MS)
+
 
 if __name__ == "__main__":
     unittest.main(verbosity=2)
