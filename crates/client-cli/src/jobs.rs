@@ -77,7 +77,9 @@ pub(crate) async fn list(client: &Client, flags: &JobsFlags) -> Outcome {
     let path = filters.path("/api/v1/jobs");
     let is_terminal = std::io::stdout().is_terminal();
     let table = |jobs: &[Job], is_whole| rows(jobs, Timestamp::now(), is_terminal, is_whole);
-    list::print(client, &path, &flags.page, STATE_COLUMN, table).await
+    let exit = list::print(client, &path, &flags.page, STATE_COLUMN, table).await?;
+    filters.warn_of_schedule(client).await;
+    Ok(exit)
 }
 
 /// Index of the state column.
@@ -96,7 +98,7 @@ fn rows(jobs: &[Job], now: Timestamp, is_terminal: bool, is_whole: bool) -> Vec<
             if is_terminal { short_name(job) } else { job.id.clone() },
             if is_terminal { title(job) } else { cell(job.labels.get("name")) },
             job.class,
-            cell(job.command.as_ref()).chars().take(COMMAND_CHARS).collect::<String>(),
+            cell(job.shown_command()).chars().take(COMMAND_CHARS).collect::<String>(),
             state(job),
             cell(job.attempts.last().map(|attempt| &attempt.node)),
             since(job.started_at.as_ref(), time(job.finished_at.as_ref()).unwrap_or(now)),
@@ -204,6 +206,7 @@ pub(crate) async fn change_all(
     filters.clone().or_states(states).check_batches(client).await;
     let path = filters.with_batch_id(client).await?.path(&format!("/api/v1/jobs/{route}"));
     let ids = change_matching(client, &with_query(&path, [("limit", Some(BATCH_JOBS))]), body).await?;
+    filters.warn_of_schedule(client).await;
     if client.json {
         output::json(&json!({ "ids": ids }))?;
     } else if ids.is_empty() {

@@ -176,3 +176,23 @@ async fn a_batch_retry_names_the_command_for_the_jobs_that_stay_failed() {
     quiet(&cluster, command.trim_end_matches("[failed-dependents]"));
     quiet(&cluster, "understudy wait sum mail plot");
 }
+
+#[tokio::test]
+async fn a_name_that_selects_other_jobs_than_it_seems_gets_a_warning() {
+    let cluster = Cluster::start(Plan::of(1)).await;
+    said(&cluster, "understudy schedule add @yearly --name dump echo x; understudy schedule run dump");
+    for (command, code) in [("jobs", 0), ("cancel", 0), ("wait", 1), ("output", 1)] {
+        says(&cluster, &format!("understudy {command} --name dump"), code, "--label schedule=dump");
+    }
+    quiet(
+        &cluster,
+        "understudy jobs dump; understudy wait --label schedule=dump; understudy jobs --name other",
+    );
+
+    let build = "understudy run --name build --max-attempts 1 sh";
+    said(&cluster, &format!("{build} 'echo 1'; {build} 'echo 2; false' || true"));
+    assert_eq!(quiet(&cluster, "understudy output build"), "1\n2");
+    said(&cluster, &format!("{build} 'echo 3'"));
+    says(&cluster, "understudy output build", 0, "[name-reused]");
+    assert_eq!(quiet(&cluster, "understudy output build --no-warn name-reused"), "1\n2\n3");
+}

@@ -118,6 +118,7 @@ impl Change<'_> {
         }
         if !jobs.are_named() {
             let answer = self.all(client, &jobs.filters.with_batch_id(client).await?).await?;
+            jobs.filters.warn_of_schedule(client).await;
             return if client.json { output::json(&answer) } else { Ok(()) }.map(|()| Exit::Ok);
         }
         let (mut answers, mut exit) = (Vec::new(), Exit::Ok);

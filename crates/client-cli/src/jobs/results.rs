@@ -154,6 +154,7 @@ async fn all_jobs(client: &Client, filters: &Filters) -> Result<Vec<Job>, Failur
     if !client.scan(&filters.path("/api/v1/jobs"), MAX_JOBS, add).await? {
         return Err(Failure::usage(format!("more than {MAX_JOBS} jobs match: add a filter")));
     }
+    filters.warn_of_schedule(client).await;
     filters.warn_of_batches(&jobs.iter().filter_map(|job| job.batch.clone()).collect());
     Ok(jobs)
 }

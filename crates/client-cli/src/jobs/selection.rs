@@ -152,7 +152,12 @@ impl SomeJobs {
         for word in &self.ids {
             let part = match word.meaning(client).await? {
                 Meaning::Reference(word) => Self::of_words(vec![word]),
-                Meaning::Name(named) => Self::of_name(word, named),
+                Meaning::Name(named) => {
+                    if let Named::Jobs(ids) = &named {
+                        names::warn_of_reuse(client, word, ids).await;
+                    }
+                    Self::of_name(word, named)
+                }
             };
             match parts.last_mut() {
                 Some(last) if last.are_named() && part.are_named() => last.ids.extend(part.ids),
@@ -251,6 +256,7 @@ impl SomeJobs {
         if !client.scan(&filters.path("/api/v1/jobs"), max, add).await? {
             return Err(Failure::usage(format!("more than {max} jobs match: add a filter")));
         }
+        filters.warn_of_schedule(client).await;
         if ids.is_empty() {
             return Err(Failure::error("no job matches"));
         }
@@ -366,6 +372,13 @@ impl Filters {
         // The command's own request reports what is wrong with the filters or the cluster.
         let _ = client.scan(&self.path("/api/v1/jobs"), MAX_ITEMS, add).await;
         self.warn_of_batches(&batches);
+    }
+
+    /// Warns if `--name` leaves out the jobs of a schedule with that name, because an empty list reads as "no failures".
+    pub(crate) async fn warn_of_schedule(&self, client: &Client) {
+        if let Some(name) = self.name.as_ref().filter(|_| self.batch.is_none()) {
+            names::warn_of_schedule(client, name).await;
+        }
     }
 
     /// Whether the filters say whose jobs are meant, or which batch.

@@ -325,7 +325,7 @@ async fn newest_of_schedule(client: &Client, schedule: &Schedule) -> Result<Opti
 }
 
 /// The jobs with these ids, which commas separate. The newest is first.
-async fn with_ids(client: &Client, ids: &str) -> Result<Vec<Job>, Failure> {
+pub(super) async fn with_ids(client: &Client, ids: &str) -> Result<Vec<Job>, Failure> {
     let mut jobs = Vec::new();
     let add = |job: Job| {
         jobs.push(job);
@@ -342,6 +342,44 @@ fn with_label(label: &str, value: &str) -> String {
 fn owner(job: &Job) -> String {
     let known = [&job.submitter, &job.user].into_iter().find(|name| !name.is_empty());
     known.map_or_else(|| "somebody without a name".to_string(), String::clone)
+}
+
+/// Warns if the single jobs of a name, oldest first, include one that did not succeed and was followed by another.
+pub(crate) async fn warn_of_reuse(client: &Client, name: &Word, ids: &[JobId]) {
+    if ids.len() < 2 {
+        return;
+    }
+    let recent: Vec<String> = ids.iter().rev().take(batch::QUERY_IDS).map(JobId::to_string).collect();
+    let jobs = with_ids(client, &recent.join(",")).await.unwrap_or_default();
+    let Some((newest, older)) = jobs.split_first() else { return };
+    // Jobs that were open at the same time belong together, and so does the retry of one of them.
+    let Some(successor) = jobs.iter().find(|job| job.retry_of.is_none()) else { return };
+    let is_replaced = |job: &&Job| {
+        !job.has_succeeded() && job.finished_at.as_ref().is_some_and(|end| *end < successor.submitted_at)
+    };
+    if let Some(old) = older.iter().find(is_replaced) {
+        let text = format!(
+            "{} means all {} jobs with that name, including the earlier {}, which did not succeed; the newest is {}",
+            quoted(&name.0),
+            ids.len(),
+            short_name(old),
+            short_name(newest)
+        );
+        warnings::warn(WarningCode::NameReused, safe(&text));
+    }
+}
+
+/// Warns if a schedule has this name, and its jobs do not. The pages call them by it all the same.
+pub(crate) async fn warn_of_schedule(client: &Client, name: &str) {
+    let Ok(Some(schedule)) = schedule_named(client, name).await else { return };
+    let Ok(Some(job)) = newest_of_schedule(client, &schedule).await else { return };
+    if job.labels.get("name").is_none_or(|label| label != name) {
+        let word = quoted(name);
+        let label = quoted(&format!("{LABEL}={}", schedule.name));
+        let text =
+            format!("--name {word} does not select the jobs of the schedule {word}; --label {label} does");
+        warnings::warn(WarningCode::ScheduleName, safe(&text));
+    }
 }
 
 /// Of several jobs, the one that a question is most likely about: it waits, has failed, or runs. Says which one it is.
