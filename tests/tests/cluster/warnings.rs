@@ -196,3 +196,12 @@ async fn a_name_that_selects_other_jobs_than_it_seems_gets_a_warning() {
     says(&cluster, "understudy output build", 0, "[name-reused]");
     assert_eq!(quiet(&cluster, "understudy output build --no-warn name-reused"), "1\n2\n3");
 }
+
+#[tokio::test]
+async fn output_takes_the_id_of_a_batch_among_those_of_jobs() {
+    let cluster = Cluster::start(Plan::of(1)).await;
+    let batch = said(&cluster, "seq 2 | understudy submit sh 'echo {}' --each - --print-batch");
+    let job = said(&cluster, "understudy submit sh 'echo job'");
+    assert_eq!(quiet(&cluster, &format!("understudy output --follow {job} {batch} {job}")), "job\n1\n2\njob");
+    assert_eq!(quiet(&cluster, &format!("understudy output {}", &batch[16..])), "1\n2");
+}

@@ -167,7 +167,21 @@ impl SomeJobs {
         Ok(parts)
     }
 
-    /// The same as one selection, for a command that takes the id of a batch.
+    /// Splits one of those parts, so that the id of a batch becomes a filter.
+    pub(crate) async fn split_at_batches(self, client: &Client) -> Vec<Self> {
+        let id_of = |word: &Word| word.text().parse::<JobId>().ok();
+        let batches = lookup::batch::among(client, &Vec::from_iter(self.ids.iter().filter_map(id_of))).await;
+        if batches.is_empty() {
+            return vec![self];
+        }
+        let part = |word: Word| match id_of(&word) {
+            Some(id) if batches.contains(&id) => Self::of_filters(Filters::of_batch(id)),
+            _ => Self::of_words(vec![word]),
+        };
+        self.ids.into_iter().map(part).collect()
+    }
+
+    /// The parts as one selection, for a command that takes the id of a batch.
     pub(crate) async fn without_names(&self, client: &Client) -> Result<Self, Failure> {
         let parts = self.parts(client).await?;
         let is_single = parts.len() == 1;

@@ -3,7 +3,7 @@
 use api_types::{Batch, Job};
 use protocol::JobId;
 
-use super::{JobRef, find_number, parse_id};
+use super::{JobRef, find_number, names, parse_id};
 use crate::client::{self, Client, MAX_ITEMS};
 use crate::exit::Failure;
 use crate::output::safe;
@@ -47,6 +47,22 @@ pub(crate) async fn find_ids(client: &Client, part: &str) -> Result<Vec<String>,
     };
     client.scan(BATCHES, MAX_ITEMS, is_enough).await?;
     Ok(matching)
+}
+
+/// Those of the ids that are batches. The command's own requests report unknown ids and failures.
+pub(crate) async fn among(client: &Client, ids: &[JobId]) -> Vec<JobId> {
+    let mut batches = Vec::new();
+    for ids in ids.chunks(QUERY_IDS) {
+        let texts: Vec<String> = ids.iter().map(JobId::to_string).collect();
+        let Ok(jobs) = names::with_ids(client, &texts.join(",")).await else { break };
+        for (id, text) in ids.iter().zip(&texts) {
+            let is_job = jobs.iter().any(|job| job.id == *text);
+            if !is_job && client.get::<Batch>(&format!("{BATCHES}/{id}")).await.is_ok() {
+                batches.push(*id);
+            }
+        }
+    }
+    batches
 }
 
 /// The id of the newest batch with this name, among the newest [`MAX_ITEMS`].

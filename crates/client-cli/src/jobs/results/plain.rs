@@ -31,7 +31,9 @@ pub(crate) struct Streams {
 /// Prints the output of the selected jobs. With `follows`, also of those that the run of a pipeline gets meanwhile.
 pub(crate) async fn print(client: &Client, selection: &SomeJobs, streams: Streams) -> Outcome {
     for part in selection.parts(client).await? {
-        print_part(client, &part, streams).await?;
+        for part in part.split_at_batches(client).await {
+            print_part(client, &part, streams).await?;
+        }
     }
     Ok(Exit::Ok)
 }
