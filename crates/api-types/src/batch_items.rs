@@ -1,6 +1,8 @@
 //! The items of a batch. An item is a job, or one line of a chunk in the form of the job that it would be without `--chunk`.
 
 mod chunk_items;
+mod table;
+mod values;
 
 use std::collections::BTreeMap;
 
@@ -11,6 +13,8 @@ use protocol::limits::BATCH_JOBS;
 
 use crate::{Job, is_default};
 pub use chunk_items::{ChunkItems, ItemOutput, chunk_size};
+pub use table::*;
+pub use values::*;
 
 objects! {
     /// A job of a batch, or one line of a chunk, as of its newest run.
@@ -35,6 +39,9 @@ objects! {
         /// The folders below that one which are results. The others only lead to results.
         #[serde(skip_serializing_if = "is_default")]
         pub folders: Vec<String>,
+        /// With `values`, once it has ended.
+        #[serde(skip_serializing_if = "is_default")]
+        pub values: Option<Values>,
     }
 
     /// A part of the items of a batch, in the order of the list.

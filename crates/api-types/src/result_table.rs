@@ -2,12 +2,14 @@
 
 use text::{parse_time, plain_text};
 
-use crate::{ITEM_LABEL, Job, cells_of, csv};
+use crate::{ITEM_LABEL, Job, VALUE_PREFIX, Values, cells_of, csv};
 
 /// The columns behind the parameters.
 const RESULT_COLUMNS: [&str; 6] = ["output", "state", "exit_code", "seconds", "error", "id"];
 /// Longest output in a cell. Spreadsheets take 32,767 characters.
 pub const CELL_CHARS: usize = 32_000;
+/// Most different names of values in a table.
+pub const VALUE_COLUMNS: usize = 1_000;
 
 /// The columns of a table. They are collected from all jobs before the first row is written.
 #[derive(Debug)]
@@ -16,12 +18,15 @@ pub struct ResultTable {
     parameters: Vec<String>,
     /// The item is the last column, because scripts rely on the positions of the others.
     has_items: bool,
+    /// Columns that follow on request: the calls of Python functions, and the names of values.
+    has_calls: bool,
+    values: Vec<String>,
 }
 
 impl ResultTable {
     #[must_use]
     pub fn new(separator: char) -> Self {
-        Self { separator, parameters: Vec::new(), has_items: false }
+        Self { separator, parameters: Vec::new(), has_items: false, has_calls: false, values: Vec::new() }
     }
 
     /// Adds the columns that a job needs, and returns the number of all parameters.
@@ -35,12 +40,49 @@ impl ResultTable {
         self.parameters.len()
     }
 
+    /// Adds the columns that the values of a job need.
+    ///
+    /// # Errors
+    /// There are too many.
+    pub fn add_values(&mut self, values: &Values) -> Result<(), String> {
+        self.has_calls |= values.call.is_some();
+        for cell in &values.members {
+            if !self.values.contains(&cell.name) {
+                self.values.push(cell.name.clone());
+            }
+        }
+        if self.values.len() > VALUE_COLUMNS {
+            return Err(format!("the values of the jobs have more than {VALUE_COLUMNS} different names"));
+        }
+        Ok(())
+    }
+
+    /// The cells of those columns, which continue the [row](Self::row) of a job.
+    #[must_use]
+    pub fn value_cells(&self, values: &Values) -> String {
+        let mut cells = vec![None];
+        if self.has_calls {
+            cells.extend([values.call.clone(), values.returned.clone()]);
+        }
+        for name in &self.values {
+            cells.push(values.members.iter().find(|cell| cell.name == *name).map(|cell| cell.text.clone()));
+        }
+        self.line(cells.into_iter().map(Option::unwrap_or_default))
+    }
+
     /// The first line. Parameters keep their names, so a column of the result may need another one.
     #[must_use]
     pub fn header(&self) -> String {
         let mut names = self.parameters.clone();
-        for name in RESULT_COLUMNS.into_iter().chain(self.has_items.then_some(ITEM_LABEL)) {
-            let mut name = name.to_string();
+        let mut others = RESULT_COLUMNS.map(String::from).to_vec();
+        if self.has_items {
+            others.push(ITEM_LABEL.into());
+        }
+        if self.has_calls {
+            others.extend(["call".into(), "value".into()]);
+        }
+        others.extend(self.values.iter().map(|name| format!("{VALUE_PREFIX}{name}")));
+        for mut name in others {
             while names.contains(&name) {
                 name.insert_str(0, "job_");
             }

@@ -142,6 +142,13 @@ impl ChunkItems {
         Some((job, job.result_file(OVERFLOW).filter(|_| is_needed)?))
     }
 
+    /// What an item has printed, unless its record is in the file that [`Self::overflow_of`] names.
+    #[must_use]
+    pub fn printed(&self, number: u32) -> &[u8] {
+        let record = self.by_number.get(&number).and_then(|source| source.record.as_ref());
+        record.map_or(&[], |record| &record.stdout)
+    }
+
     /// The output that one job with all these items would have.
     #[must_use]
     pub fn joined_output(&self) -> Vec<u8> {
