@@ -98,6 +98,10 @@ parameters! {
     SKIP_ITEMS "skip" Number(0, u32::MAX as u64), "Matching items to leave out"
     CHUNK_WAIT "wait" Text, "End the page before a chunk that has not ended, or wait so long if it is the first"
     BY_ITEM "items" Flag, "Treat each item of a chunk as a job"
+    VALUES "values" Text, "Read the values of each item: from the result file of this name, or if it is empty, from the output"
+    SORT "sort" Text, "A column, or `number`, `state`, `last_line`, `seconds` or `memory`; with `-` before it, downwards"
+    PLOT_X "x" Text, "The column of the horizontal axis; the first parameter that varies if it is not given"
+    PLOT_Y "y" Text, "The column of the vertical axis; that of `sort`, or the first numeric value, if it is not given"
     STREAM "stream" Text, "`stdout` or `stderr`; `stdout` if it is not given"
     ATTEMPT "attempt" Number(1, u32::MAX as u64), "Number of an attempt; the last one if it is not given"
     FOLLOW "follow" Flag, "Keep the answer open, and send what is written later"
@@ -317,11 +321,13 @@ operations! {
         [PARTS, SKIP_STEPS, RESULTS, OF_STEP, STALE] => 200: BatchSummary, or [Forgotten];
     /// A page ends at about 8 MiB or after half a second of searching, so even an empty one can have a `next`.
     ListItems: GET "/api/v1/batches/{id}/items" "List the jobs of a batch, or the items of its chunks, each as of its newest run"
-        [ITEM_STATE, ITEM_REASON, ITEM_LABEL, PROBLEMS, ITEM_OUTPUT, ITEM_LIMIT, SKIP_ITEMS, AFTER, CHUNK_WAIT, STALE] => 200: ItemPage, or [Forgotten];
+        [ITEM_STATE, ITEM_REASON, ITEM_LABEL, PROBLEMS, ITEM_OUTPUT, ITEM_LIMIT, SKIP_ITEMS, AFTER, CHUNK_WAIT, STALE, VALUES] => 200: ItemPage, or [Forgotten];
+    SortItems: GET "/api/v1/batches/{id}/table" "Read parameters and values of the items of a batch, sorted by a column"
+        [VALUES, SORT, SKIP_ITEMS, ITEM_STATE, OF_STEP, PLOT_X, PLOT_Y, STALE] => 200: BatchTable, or [Forgotten];
     GetBatchFiles: GET "/api/v1/batches/{id}/files.tar" "Read the result files of the jobs that have succeeded as a tar archive" [BY_JOB, BY_ITEM]
         => 200: Bytes, or [Forgotten, Stopping];
-    /// With `items`, the table of `understudy output --csv`. More than 1,000 different labels get 413.
-    GetBatchTable: GET "/api/v1/batches/{id}/results.csv" "Read parameters, output and state of each job as CSV" [BY_ITEM]
+    /// With `items` or `values`, the table of `understudy output --csv`. More than 1,000 different labels or values get 413.
+    GetBatchTable: GET "/api/v1/batches/{id}/results.csv" "Read parameters, output and state of each job as CSV" [BY_ITEM, VALUES]
         => 200: Bytes, or [Forgotten, Stopping, TooLarge];
     /// Gets 409 `ended` if the batch had ended, unless it was cancelled.
     CancelBatch: POST "/api/v1/batches/{id}/cancel" "Cancel the jobs of a batch that have not ended"

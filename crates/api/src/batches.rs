@@ -6,6 +6,7 @@ pub(super) mod items;
 pub(super) mod results;
 pub(super) mod retry;
 pub(super) mod summary;
+pub(super) mod table;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

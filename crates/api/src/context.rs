@@ -55,6 +55,7 @@ pub(super) struct ApiState {
     /// Archives of result files that may be made at once.
     pub(super) result_archives: Arc<Semaphore>,
     pub(super) overflow_indexes: Mutex<OverflowIndexes>,
+    pub(super) table_scans: Mutex<state::TableScans>,
     /// Whether room is being given back to the disk.
     pub(super) shrink: Mutex<ShrinkState>,
     /// What was seen in the last minutes.
@@ -100,6 +101,7 @@ impl ApiContext {
             backups: Arc::new(Semaphore::new(BACKUPS)),
             result_archives: Arc::new(Semaphore::new(super::limits::RESULT_ARCHIVES)),
             overflow_indexes: Mutex::default(),
+            table_scans: Mutex::default(),
             shrink: Mutex::default(),
             recent: Mutex::default(),
             usage: Mutex::default(),

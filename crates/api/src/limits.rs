@@ -147,3 +147,8 @@ pub(super) const ARCHIVE_READER_PATIENCE: Duration = Duration::from_secs(300);
 /// After so many bytes no further job is added to the answer about ended ones. A job counts with its output and so many more.
 pub(super) const ENDED_BYTES: usize = 8 << 20;
 pub(super) const ENDED_JOB_BYTES: usize = 1 << 10;
+/// How long one request reads the items of a table.
+pub(super) const TABLE_SCAN_TIME: Duration = Duration::from_secs(5);
+/// Tables whose cells are kept for the next request, and the size of all together.
+pub(super) const TABLE_SCANS: usize = 32;
+pub(super) const TABLE_SCANS_BYTES: usize = 48 << 20;

@@ -106,7 +106,7 @@ const OWN_OPERATIONS: &[Operation] = {
         RetryJobs, CancelJobs, ResubmitJobs, HoldJobs, ReleaseJobs, SetPriorities,
         GetJob, GetOutput, GetStreams, GetDependencies, GetPayload, GetFields, ListRetries, GetFile, GetResultFiles, ListPictures,
         ExplainJob, CancelJob, RetryJob, ResubmitJob, HoldJob, ReleaseJob, SetPriority, RequeueJob,
-        ListBatches, GetBatch, GetBatchSummary, ListItems, GetBatchFiles, GetBatchTable, CancelBatch, RetryBatch, ResubmitBatch,
+        ListBatches, GetBatch, GetBatchSummary, ListItems, SortItems, GetBatchFiles, GetBatchTable, CancelBatch, RetryBatch, ResubmitBatch,
         CreateSchedule, ListSchedules, GetSchedule, PutSchedule, RemoveSchedule, RunSchedule, PauseSchedule, ResumeSchedule,
         ListScheduleRuns, PreviewSchedule, PostFile, PutFile, UploadFile, GetStoredFile, GetFileRoom, TestWebhook,
         ListSecrets, SetSecret, RemoveSecret, GetCaller, GetProgress,

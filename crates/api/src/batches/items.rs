@@ -3,7 +3,7 @@
 mod overflow;
 pub(crate) mod reader;
 
-use api_types::{ITEMS_DEFAULT, Item, ItemFilter, ItemOutput, ItemPage};
+use api_types::{ITEMS_DEFAULT, Item, ItemFilter, ItemOutput, ItemPage, ValueSource};
 use http_service::Problem;
 use tokio::time::Instant;
 
@@ -43,7 +43,12 @@ pub(crate) async fn list(context: ApiContext, call: Call) -> Reply {
         match reader.step().await? {
             Step::Item(item) => {
                 bytes += size(&item);
+                // The file with the values may have come from another node.
+                let is_late = item.values.is_some() && Instant::now() >= deadline;
                 page.items.push(*item);
+                if is_late {
+                    break;
+                }
             }
             Step::Skipped if Instant::now() < deadline => {}
             Step::Skipped | Step::End => break,
@@ -64,7 +69,15 @@ fn read_query(call: &Call) -> Result<ItemQuery, Problem> {
     let word = call.get("output").unwrap_or(ItemOutput::Short.name());
     let output = ItemOutput::ALL.into_iter().find(|output| output.name() == word);
     let output = output.ok_or_else(|| Problem::invalid("output", "must be none, short or whole"))?;
-    Ok(ItemQuery { filter, output, is_stale: call.flag("stale")?, keeps_chunks: false, is_download: false })
+    let values = call.get("values").map(ValueSource::named);
+    Ok(ItemQuery {
+        filter,
+        output,
+        values,
+        is_stale: call.flag("stale")?,
+        keeps_chunks: false,
+        is_download: false,
+    })
 }
 
 fn size(item: &Item) -> usize {
@@ -78,5 +91,7 @@ fn size(item: &Item) -> usize {
     ];
     let labels: usize = item.job.labels.values().map(String::len).sum();
     let files = result.and_then(|result| result.files.as_ref()).map_or(0, Vec::len);
-    ITEM_BYTES * (1 + files) + labels + texts.into_iter().flatten().map(str::len).sum::<usize>()
+    let cells = item.values.iter().flat_map(|values| &values.members);
+    let values: usize = cells.map(|cell| size_of_val(cell) + cell.name.len() + cell.text.len()).sum();
+    ITEM_BYTES * (1 + files) + labels + values + texts.into_iter().flatten().map(str::len).sum::<usize>()
 }

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use api_types::{ItemOutput, ResultTable};
+use api_types::{ItemOutput, ResultTable, ValueSource};
 use axum::body::Body;
 use axum::http::header;
 use axum::response::IntoResponse as _;
@@ -19,7 +19,9 @@ const PARAMETERS: usize = 1_000;
 
 pub(crate) async fn table(context: ApiContext, call: Call) -> Reply {
     let id = call.id()?;
-    let query = ItemQuery { keeps_chunks: !call.flag("items")?, ..ItemQuery::download(ItemOutput::None) };
+    let values = call.get("values").map(ValueSource::named);
+    let keeps_chunks = !call.flag("items")? && values.is_none();
+    let query = ItemQuery { values, keeps_chunks, ..ItemQuery::download(ItemOutput::None) };
     let (view, record) = super::find(&context, id).await?;
     let ledger = context.node.handle.routing.keep_ledger();
     let mut reader = ItemReader::open(context, view, &record, query).await?;
@@ -30,6 +32,8 @@ pub(crate) async fn table(context: ApiContext, call: Call) -> Reply {
                 format!("the jobs have more than {PARAMETERS} different labels; use understudy output --csv");
             return Err(Problem::new(ProblemKind::TooLarge, detail));
         }
+        let added = table.add_values(&item.values.unwrap_or_default());
+        added.map_err(|detail| Problem::new(ProblemKind::TooLarge, detail))?;
     }
     let of_history = reader.headers();
     reader.rewind(ItemOutput::Whole);
@@ -38,7 +42,8 @@ pub(crate) async fn table(context: ApiContext, call: Call) -> Reply {
         // An error closes the connection, so that the client does not take the part for the whole.
         let next = reader.next().await.map_err(|_| io::Error::other("a result is gone"))?;
         let Some(item) = next else { return Ok(None) };
-        let row = table.row(&item.job, &item.job.output().map_err(io::Error::other)?).0 + "\n";
+        let row = table.row(&item.job, &item.job.output().map_err(io::Error::other)?).0;
+        let row = row + &table.value_cells(&item.values.unwrap_or_default()) + "\n";
         Ok(Some((row, (reader, table, ledger))))
     });
     let headers = [

@@ -68,7 +68,7 @@ pub(crate) async fn summary(context: ApiContext, call: Call) -> Reply {
 }
 
 /// All items, or those of one step, with their places among all.
-fn listed<'a>(
+pub(super) fn listed<'a>(
     items: &'a Items,
     record: &BatchRecord,
     step: Option<&str>,
@@ -157,28 +157,41 @@ async fn steps(
     listed: &[(&Item, u32)],
     has_results: bool,
 ) -> Result<Vec<BatchStep>, Problem> {
-    let (mut steps, deadline) = (Vec::new(), Instant::now() + pictures::SEARCH_TIME);
-    for &(item, position) in listed.iter().take(SUMMARY_STEPS) {
-        let Some(job) = context.job(view, item.id).await? else { continue };
-        let mut after = job.spec.extensions.after.clone();
-        // A job that is retried by itself waits for no other one, but keeps its place among them.
-        if after.is_empty()
-            && job.spec.extensions.retry_of.is_some()
-            && let Some(first) = context.job(view, item.first).await?
-        {
-            after.clone_from(&first.spec.extensions.after);
-        }
-        let after = after.iter().filter_map(|parent| items.position(parent.job)).collect();
-        let shown = json::listed_job(&Arc::clone(&job).into(), view);
-        let mut step = BatchStep { position, job: shown, after, ..BatchStep::default() };
-        if has_results && let Some(result) = &job.result {
-            let is_long = step.job.result.as_ref().is_some_and(|listed| listed.output.is_none());
-            step.last_line = is_long.then(|| api_types::last_line(&result.output));
-            step.pictures = pictures::of_job(context, view, &job, STEP_PICTURES, deadline).await;
-        }
-        steps.push(step);
+    let deadline = has_results.then(|| Instant::now() + pictures::SEARCH_TIME);
+    let mut steps = Vec::new();
+    for &(_, position) in listed.iter().take(SUMMARY_STEPS) {
+        steps.extend(step(context, view, items, position, deadline).await?);
     }
     Ok(steps)
+}
+
+/// The job at this place. With a deadline, also its last line and the pictures that are found by then.
+pub(super) async fn step(
+    context: &ApiContext,
+    view: &NodeView,
+    items: &Items,
+    position: u32,
+    deadline: Option<Instant>,
+) -> Result<Option<BatchStep>, Problem> {
+    let item = &items.all[position as usize];
+    let Some(job) = context.job(view, item.id).await? else { return Ok(None) };
+    let mut after = job.spec.extensions.after.clone();
+    // A job that is retried by itself waits for no other one, but keeps its place among them.
+    if after.is_empty()
+        && job.spec.extensions.retry_of.is_some()
+        && let Some(first) = context.job(view, item.first).await?
+    {
+        after.clone_from(&first.spec.extensions.after);
+    }
+    let after = after.iter().filter_map(|parent| items.position(parent.job)).collect();
+    let shown = json::listed_job(&Arc::clone(&job).into(), view);
+    let mut step = BatchStep { position, job: shown, after, ..BatchStep::default() };
+    if let (Some(deadline), Some(result)) = (deadline, &job.result) {
+        let is_long = step.job.result.as_ref().is_some_and(|listed| listed.output.is_none());
+        step.last_line = is_long.then(|| api_types::last_line(&result.output));
+        step.pictures = pictures::of_job(context, view, &job, STEP_PICTURES, deadline).await;
+    }
+    Ok(Some(step))
 }
 
 #[cfg(test)]

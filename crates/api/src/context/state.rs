@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
-use api_types::{Failures, Usage};
+use api_types::{Cell, Failures, Usage, ValueSource};
 use protocol::secret::SecretName;
-use protocol::{FileSum, NodeId, Revision};
+use protocol::{FileSum, JobId, JobState, NodeId, Revision};
 use storage::JobFilter;
 use tokio::sync::OnceCell;
 
@@ -79,6 +79,38 @@ pub(crate) type RecordRanges = BTreeMap<u32, Range<u64>>;
 
 /// Those of the last files that were read, newest first, so that the next page does not read its file whole again.
 pub(crate) type OverflowIndexes = VecDeque<(FileSum, Arc<RecordRanges>)>;
+
+/// The last tables of batches, newest first.
+pub(crate) type TableScans = VecDeque<Arc<Scan>>;
+
+pub(crate) struct Scan {
+    pub(crate) key: ScanKey,
+    /// By the id of the newest run.
+    pub(crate) jobs: BTreeMap<JobId, Arc<ScannedJob>>,
+    pub(crate) bytes: usize,
+}
+
+#[derive(PartialEq, Eq)]
+pub(crate) struct ScanKey {
+    pub(crate) batch: JobId,
+    pub(crate) step: Option<String>,
+    pub(crate) source: ValueSource,
+}
+
+/// The rows of a job, which hold while it has this state and this position in its batch.
+pub(crate) struct ScannedJob {
+    /// `None` if the result of a cancelled job is still to come.
+    pub(crate) state: Option<JobState>,
+    pub(crate) position: u32,
+    pub(crate) rows: Vec<ScannedRow>,
+    pub(crate) bytes: usize,
+}
+
+pub(crate) struct ScannedRow {
+    pub(crate) cells: Box<[Cell]>,
+    /// The `BatchStep` of an item in a chunk. Without it, each row of a sorted page could need another chunk.
+    pub(crate) step_json: Option<Box<str>>,
+}
 
 /// What has been counted so far.
 #[derive(Default)]

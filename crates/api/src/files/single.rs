@@ -1,6 +1,7 @@
 //! One file of a job by its name, wherever it lies: in the job itself, in the file store, or in the archive of a folder.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use protocol::stored_file::TOP_FOLDER;
 use protocol::submit::{is_file_name, modules};
 use protocol::{FileKind, Job, StoredFile};
 use tokio::runtime::Handle;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
 use super::results::archive_permit;
@@ -87,9 +89,7 @@ async fn find_entry(
     archive: StoredFile,
     path: PathBuf,
 ) -> Result<Option<Range<u64>>, Problem> {
-    // A page asks for many pictures at once, and a browser does not ask again.
-    let turn = timeout(TURN_PATIENCE, Arc::clone(&context.state.result_archives).acquire_owned()).await;
-    let permit = if let Ok(Ok(permit)) = turn { permit } else { archive_permit(context)? };
+    let permit = wait_for_turn(context).await?;
     let runtime = Handle::current();
     let search = move |cancel: &CancelFlag| {
         let _held = permit;
@@ -109,4 +109,82 @@ async fn find_entry(
     CancelFlag::run(search).await.map_err(|error| {
         node_services::problem::unavailable(format!("reading the archive of its folder: {error}"))
     })
+}
+
+/// A page asks for many pictures at once, and a browser does not ask again.
+async fn wait_for_turn(context: &ApiContext) -> Result<OwnedSemaphorePermit, Problem> {
+    let turn = timeout(TURN_PATIENCE, Arc::clone(&context.state.result_archives).acquire_owned()).await;
+    if let Ok(Ok(permit)) = turn { Ok(permit) } else { archive_permit(context) }
+}
+
+/// The beginnings of files, by their paths.
+pub(crate) type FileHeads = BTreeMap<String, Vec<u8>>;
+
+/// Reads up to `most_bytes` of those of these files that the result has. Each archive is read once.
+pub(crate) async fn result_heads(
+    context: &ApiContext,
+    view: &NodeView,
+    job: &Job,
+    paths: BTreeSet<String>,
+    most_bytes: usize,
+) -> Result<FileHeads, Problem> {
+    let mut heads = FileHeads::new();
+    let Some(result) = &job.result else { return Ok(heads) };
+    let mut searches: BTreeMap<&str, Search> = BTreeMap::new();
+    for path in paths {
+        if let Some(bytes) = result.files.get(&path).filter(|_| is_file_name(&path)) {
+            heads.insert(path, bytes[..bytes.len().min(most_bytes)].to_vec());
+            continue;
+        }
+        for (file, entry) in candidates(&result.stored_files, &path) {
+            let new = || Search { file: file.clone(), wanted: BTreeMap::new(), most_bytes };
+            let search = searches.entry(&file.name).or_insert_with(new);
+            search.wanted.insert(Path::new(".").join(entry.unwrap_or_default()), path.clone());
+        }
+    }
+    for (name, search) in searches {
+        check_kept(view, job, name)?;
+        let store = store(context).await?;
+        let permit = wait_for_turn(context).await?;
+        let runtime = Handle::current();
+        let read = move |cancel: &CancelFlag| {
+            let _held = permit;
+            let content = StoredReader::open(&runtime, &store, &search.file)?;
+            search.run(content, cancel)
+        };
+        let failed =
+            |error| node_services::problem::unavailable(format!("reading {name} of job {}: {error}", job.id));
+        heads.extend(CancelFlag::run(read).await.map_err(failed)?);
+    }
+    Ok(heads)
+}
+
+/// What is wanted of one stored file.
+struct Search {
+    file: StoredFile,
+    /// The paths in the result, by those in the archive.
+    wanted: BTreeMap<PathBuf, String>,
+    most_bytes: usize,
+}
+
+impl Search {
+    fn run(mut self, content: impl Read, cancel: &CancelFlag) -> io::Result<FileHeads> {
+        let mut heads = FileHeads::new();
+        if self.file.kind != FileKind::Archive {
+            content.take(self.most_bytes as u64).read_to_end(heads.entry(self.file.name).or_default())?;
+            return Ok(heads);
+        }
+        for entry in tar::Archive::new(content).entries()? {
+            cancel.check()?;
+            let entry = entry?;
+            let path = self.wanted.remove(&Path::new(".").join(entry.path()?));
+            if let Some(path) = path {
+                entry.take(self.most_bytes as u64).read_to_end(heads.entry(path).or_default())?;
+            }
+            if self.wanted.is_empty() {
+                break;
+            }
+        }
+        Ok(heads)
+    }
 }

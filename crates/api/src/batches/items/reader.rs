@@ -1,11 +1,11 @@
 //! Reads the items of a batch one after another, for every view of them. One chunk is in memory at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use api_types::{ChunkItems, Item, ItemFilter, ItemOutput};
+use api_types::{ChunkItems, Item, ItemFilter, ItemOutput, VALUES_FILE_BYTES, ValueSource};
 use axum::http::{HeaderMap, HeaderValue};
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::overflow::OverflowReader;
 use crate::context::ApiContext;
+use crate::files::single::{FileHeads, result_heads};
 use crate::limits::LATE_RESULT_TIMEOUT;
 
 /// What is read.
@@ -25,6 +26,8 @@ use crate::limits::LATE_RESULT_TIMEOUT;
 pub(crate) struct ItemQuery {
     pub(crate) filter: ItemFilter,
     pub(crate) output: ItemOutput,
+    /// `None` if no values are wanted.
+    pub(crate) values: Option<ValueSource>,
     /// A chunk is one item, with the records of all its runs as its output.
     pub(crate) keeps_chunks: bool,
     /// The result of a chunk that was just cancelled is not awaited.
@@ -39,10 +42,16 @@ impl ItemQuery {
         Self {
             filter: ItemFilter::default(),
             output,
+            values: None,
             keeps_chunks: false,
             is_stale: false,
             is_download: true,
         }
+    }
+
+    /// All items as they are now, with their values.
+    pub(crate) fn table(source: ValueSource) -> Self {
+        Self { values: Some(source), is_stale: true, is_download: false, ..Self::download(ItemOutput::Short) }
     }
 }
 
@@ -91,17 +100,30 @@ pub(crate) struct ItemReader {
     number: u32,
     /// The items of that job, once they are read.
     chunk: Option<ChunkItems>,
+    /// The files with their values, once they are read.
+    chunk_files: Option<FileHeads>,
     overflow: OverflowReader,
 }
 
 impl ItemReader {
     pub(crate) async fn open(
         context: ApiContext,
-        mut view: NodeView,
+        view: NodeView,
         record: &BatchRecord,
         query: ItemQuery,
     ) -> Result<Self, Problem> {
         let jobs = Items::read(&context, &view, record).await?.all;
+        Self::of_jobs(context, view, record, jobs, query).await
+    }
+
+    /// The same for a batch whose jobs are listed already.
+    pub(crate) async fn of_jobs(
+        context: ApiContext,
+        mut view: NodeView,
+        record: &BatchRecord,
+        jobs: Vec<batch_items::Item>,
+        query: ItemQuery,
+    ) -> Result<Self, Problem> {
         if !query.is_stale {
             let chunks: Vec<JobId> =
                 jobs.iter().filter(|job| job.chunk.is_some()).map(|job| job.id).collect();
@@ -119,6 +141,7 @@ impl ItemReader {
             position: 0,
             number: 0,
             chunk: None,
+            chunk_files: None,
             overflow: OverflowReader::default(),
         })
     }
@@ -143,8 +166,10 @@ impl ItemReader {
         self.go_to(0);
     }
 
-    fn go_to(&mut self, position: usize) {
+    /// Continues with the job at this place.
+    pub(crate) fn go_to(&mut self, position: usize) {
         (self.position, self.number, self.chunk) = (position, 0, None);
+        self.chunk_files = None;
     }
 
     /// `None` at the end.
@@ -229,6 +254,16 @@ impl ItemReader {
         }
     }
 
+    /// The next matching item, if it belongs to the job at this place.
+    pub(crate) async fn next_in(&mut self, position: usize) -> Result<Option<Item>, Problem> {
+        while self.position == position && position < self.jobs.len() {
+            if let Step::Item(item) = self.step().await? {
+                return Ok(Some(*item));
+            }
+        }
+        Ok(None)
+    }
+
     /// Looks at the next item.
     pub(crate) async fn step(&mut self) -> Result<Step, Problem> {
         // Jobs of the ledger come without a wait, which would keep other requests from this thread.
@@ -270,7 +305,37 @@ impl ItemReader {
             }
             _ => {}
         }
+        if let Some(source) = self.query.values.as_ref().filter(|_| item.job.has_ended()) {
+            let files = self.value_files(&job, source.path_of(&item).into_iter().collect()).await?;
+            let printed = job.result.as_ref().map_or(&[][..], |result| &result.output);
+            item.values = Some(source.values(&item, printed, files.values().next().map(Vec::as_slice)));
+        }
         Ok(Some(item))
+    }
+
+    async fn value_files(&self, job: &Job, paths: BTreeSet<String>) -> Result<FileHeads, Problem> {
+        result_heads(&self.context, &self.view, job, paths, VALUES_FILE_BYTES + 1).await
+    }
+
+    /// The items of a run have their files in one archive, which is read once for all.
+    async fn value_files_of_chunk(
+        &self,
+        chunk: &ChunkItems,
+        source: &ValueSource,
+    ) -> Result<FileHeads, Problem> {
+        let mut paths: BTreeMap<JobId, BTreeSet<String>> = BTreeMap::new();
+        for (number, _) in chunk.states(self.number) {
+            let Some(item) = chunk.item(number, None, ItemOutput::None) else { continue };
+            if let (Ok(run), Some(path)) = (item.job.id.parse(), source.path_of(&item)) {
+                paths.entry(run).or_default().insert(path);
+            }
+        }
+        let mut files = FileHeads::new();
+        for (run, paths) in paths {
+            let job = self.job(run).await?;
+            files.extend(self.value_files(&job, paths).await?);
+        }
+        Ok(files)
     }
 
     async fn item_of_chunk(&mut self) -> Result<Option<Item>, Problem> {
@@ -278,22 +343,32 @@ impl ItemReader {
             Some(chunk) => chunk,
             None => self.read_chunk(self.position).await?,
         };
-        let ItemQuery { filter, output, .. } = &self.query;
+        let ItemQuery { filter, output, values, .. } = &self.query;
         let Some((number, _)) = chunk.states(self.number).find(|(_, state)| filter.allows_state(state))
         else {
             self.go_to(self.position + 1);
             return Ok(None);
         };
+        if let (Some(source @ ValueSource::File(_)), None) = (values, &self.chunk_files) {
+            self.chunk_files = Some(self.value_files_of_chunk(&chunk, source).await?);
+        }
+        let needed = if *values == Some(ValueSource::Output) { ItemOutput::Whole } else { *output };
         let mut moved = None;
-        if let Some((job, _)) = chunk.overflow_of(number, *output) {
+        if let Some((job, _)) = chunk.overflow_of(number, needed) {
             moved = match self.overflow.record(&self.context, &self.view, job, number).await {
-                Err(problem) if problem.kind == ProblemKind::Forgotten && *output != ItemOutput::Whole => {
-                    None
-                }
+                Err(problem) if problem.kind == ProblemKind::Forgotten && needed != ItemOutput::Whole => None,
                 read => Some(read?),
             };
         }
-        let item = chunk.item(number, moved, *output);
+        let printed = moved.as_ref().filter(|_| values.is_some()).map(|record| record.stdout.clone());
+        let mut item = chunk.item(number, moved, *output);
+        if let (Some(source), Some(item)) = (values, &mut item)
+            && item.job.has_ended()
+        {
+            let file = source.path_of(item).and_then(|path| self.chunk_files.as_mut()?.remove(&path));
+            let printed = printed.as_deref().unwrap_or(chunk.printed(number));
+            item.values = Some(source.values(item, printed, file.as_deref()));
+        }
         let next = chunk.states(number).nth(1).map(|(next, _)| next);
         match next {
             Some(next) => (self.number, self.chunk) = (next, Some(chunk)),
