@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use api_types::{Item, ItemFilter, ItemOutput, ItemPage, Job};
+use api_types::{Item, ItemFilter, ItemOutput, ItemPage, Job, ValueSource};
 use futures_util::{Stream, stream};
 use http_service::{ApiError, ApiRequest};
 use protocol::{JobId, WarningCode};
@@ -44,6 +44,8 @@ pub(crate) struct Items<'a> {
     pub(crate) filter: ItemFilter,
     /// A job of its own may come with less.
     pub(crate) output: ItemOutput,
+    /// Only the items that a node lists come with their values.
+    pub(crate) values: Option<ValueSource>,
     /// The items of a chunk come when it has ended.
     pub(crate) follow: bool,
     sources: VecDeque<Source>,
@@ -58,6 +60,7 @@ impl<'a> Items<'a> {
             client,
             filter: ItemFilter::default(),
             output: ItemOutput::None,
+            values: None,
             follow: false,
             sources: sources.into_iter().collect(),
             ready: VecDeque::new(),
@@ -157,6 +160,7 @@ impl<'a> Items<'a> {
             ("output", Some(self.output.name())),
             ("limit", Some(&*limit)),
             ("after", after),
+            ("values", self.values.as_ref().map(ValueSource::name)),
             ("wait", self.follow.then_some(&*wait)),
             ("problems", only_problems.then_some("1")),
         ];
@@ -218,7 +222,7 @@ impl<'a> Items<'a> {
 /// A node of 0.5.0 refuses a route that it does not know to the role `own`.
 fn has_no_list(error: &ApiError) -> bool {
     let is_closed = matches!(error, ApiError::Refused(problem) if problem.status == 403);
-    is_closed || client::lacks_route(error) || batch::is_unknown(error)
+    is_closed || client::lacks_route(error) || client::lacks_parameter(error) || batch::is_unknown(error)
 }
 
 async fn has_job(client: &Client, filters: &Filters) -> Result<bool, Failure> {

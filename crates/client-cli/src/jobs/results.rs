@@ -4,12 +4,13 @@ mod folder;
 pub(crate) mod plain;
 mod table;
 pub(crate) mod target;
+mod values;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use api_types::{ItemOutput, Job};
+use api_types::{ItemOutput, Job, ValueSource};
 use clap::Args;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use protocol::WarningCode;
@@ -42,6 +43,9 @@ pub(crate) struct ResultFlags {
     /// With --csv: character between cells, such as ';', or tab [default: ,]
     #[arg(long, value_name = "CHAR", requires = "csv", value_parser = separator)]
     separator: Option<char>,
+    /// With --csv: add a column for each value of the JSON object in a job's last line, or in this result file
+    #[arg(long, value_name = "FILE", requires = "csv", num_args = 0..=1, require_equals = true, default_missing_value = "")]
+    values: Option<String>,
     /// Write the files of --output to this folder; of a job without files, its output
     #[arg(long, value_name = "DIR", conflicts_with_all = ["stderr", "attempt"])]
     files: Option<PathBuf>,
@@ -91,6 +95,7 @@ pub(crate) async fn run(client: &Client, flags: &ResultFlags, jobs: &SomeJobs, f
     }
     let mut items = selected(client, &jobs.without_names(client).await?, follow).await?;
     (items.output, items.follow) = (ItemOutput::Whole, follow);
+    items.values = flags.values.as_deref().map(ValueSource::named);
     match &flags.files {
         Some(folder) => folder::write(client, items, folder, flags).await,
         None => table::print(client, items, flags.separator.unwrap_or(',')).await,

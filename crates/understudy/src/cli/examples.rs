@@ -44,6 +44,7 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
         &[
             "understudy output latest --follow",
             "understudy output latest --csv > results.csv",
+            "understudy output latest --csv --values=result.json",
             "understudy output --batch count --files results",
         ],
     ),

@@ -2,11 +2,12 @@
 
 use std::pin::pin;
 
-use api_types::{CELL_CHARS, Item, ItemOutput, ResultTable};
+use api_types::{CELL_CHARS, Item, ItemOutput, ResultTable, ValueSource};
 use futures_util::TryStreamExt as _;
 use protocol::WarningCode;
 use text::counted;
 
+use super::values::{self, PendingRows};
 use super::{CONCURRENCY, no_match, whole};
 use crate::client::Client;
 use crate::exit::{Exit, Failure, Outcome};
@@ -16,24 +17,42 @@ use crate::warnings;
 
 /// Prints the table.
 pub(super) async fn print(client: &Client, items: Items<'_>, separator: char) -> Outcome {
-    let (table, follow) = (columns(items.clone(), separator).await?, items.follow);
-    output::line(&table.header())?;
-    let with_output = async |Item { job, in_chunk, .. }| {
-        let has_text = job.result.as_ref().is_some_and(|result| result.text().is_some());
-        if in_chunk || has_text { Ok(job) } else { whole(client, job, follow).await }
+    let (mut table, follow) = (columns(items.clone(), separator).await?, items.follow);
+    let source = items.values.clone();
+    let mut pending = source.clone().map(PendingRows::new).transpose()?;
+    if pending.is_none() {
+        output::line(&table.header())?;
+    }
+    let with_output = async |mut item: Item| {
+        let has_text = item.job.result.as_ref().is_some_and(|result| result.text().is_some());
+        let unread = source.as_ref().filter(|_| item.values.is_none());
+        if !item.in_chunk && (!has_text || matches!(unread, Some(ValueSource::File(_)))) {
+            item.job = whole(client, item.job, follow).await?;
+        }
+        if let Some(source) = unread {
+            item.values = Some(values::read(client, source, &item).await?);
+        }
+        Ok(item)
     };
     let mut jobs = pin!(items.into_stream().map_ok(with_output).try_buffered(CONCURRENCY));
     let (mut open, mut cut) = (0, 0);
     let mut failed = 0;
     let mut counts = api_types::WarningCounts::default();
-    while let Some(job) = jobs.try_next().await? {
+    while let Some(item) = jobs.try_next().await? {
+        let job = &item.job;
         let printed = job.output().map_err(|cause| Failure::error(format!("reading the output: {cause}")))?;
-        let (row, is_cut) = table.row(&job, &printed);
-        output::line(&row)?;
+        let (row, is_cut) = table.row(job, &printed);
+        match &mut pending {
+            Some(pending) => pending.add(&mut table, &item, &row)?,
+            None => output::line(&row)?,
+        }
         open += usize::from(!job.has_ended());
         failed += u64::from(job.has_ended() && !job.has_succeeded());
-        counts.add(job.warnings);
+        counts.add(item.job.warnings);
         cut += usize::from(is_cut);
+    }
+    if let Some(pending) = pending {
+        pending.print(&table)?;
     }
     if cut > 0 {
         warnings::warn(
@@ -64,6 +83,7 @@ pub(super) async fn print(client: &Client, items: Items<'_>, separator: char) ->
 /// Reads the items once without their output.
 async fn columns(mut items: Items<'_>, separator: char) -> Result<ResultTable, Failure> {
     items.output = ItemOutput::None;
+    items.values = None;
     // Whether an item of a chunk matches such a filter is known at its end.
     items.follow &= !items.filter.states.is_empty() || !items.filter.reasons.is_empty();
     if items.look_ahead(1).await? == 0 {

@@ -1,0 +1,98 @@
+//! The values of jobs become columns: in the command's table, in the download, and in the sorted table.
+
+use serde_json::{Value, json};
+use tests::Plan;
+
+use crate::parameters::Shell;
+
+/// The job 2 fails until it is mended, and 3 has no values.
+const WORK: &str = r#"mkdir out; : > out/other
+if [ $1 = 3 ]; then echo none; else echo "{\"loss\": $((12 - $1))}"; echo "{\"n\": $1}" > out/r$1.json; fi
+[ $1 != 2 ] || [ -e "$TOP/mended" ]
+"#;
+
+fn api(shell: &Shell, path: &str) -> String {
+    shell.printed(&format!(
+        "curl -gfsS --noproxy '*' \"$UNDERSTUDY_SERVER/api/v1/batches/$(cat batch)/{path}\""
+    ))
+}
+
+fn table(shell: &Shell, query: &str) -> Value {
+    serde_json::from_str(&api(shell, &format!("table?{query}"))).expect("a table")
+}
+
+/// The first value of each row.
+fn column(table: &Value) -> String {
+    let rows = table["rows"].as_array().expect("rows");
+    rows.iter().map(|row| row["values"][0].as_str().expect("a cell")).collect::<Vec<_>>().join(",")
+}
+
+/// The last cell of the header and of each row.
+fn last_cells(csv: &str) -> String {
+    csv.lines()
+        .filter(|line| line.matches(',').count() > 3)
+        .filter_map(|line| line.rsplit(',').next())
+        .collect::<Vec<_>>()
+        .join(",")
+}
+
+#[tokio::test]
+async fn jobs_and_chunks_have_the_values_of_their_newest_success_in_every_view() {
+    let shell = Shell::beside(Plan::of(1)).await;
+    shell.write("work", WORK);
+    for flags in ["--output 'out/*'", "--output out --chunk 3"] {
+        shell.printed(&format!(
+            "rm -f mended; u submit sh --script work --grid i=1..4 {flags} --env TOP=$PWD --print-batch > batch"
+        ));
+        let csv = |more: &str| shell.printed(&format!("u output --batch $(cat batch) --csv --follow {more}"));
+        assert_eq!(last_cells(&csv("--values")), "value.loss,11,,,8", "{flags}");
+        assert_eq!(column(&table(&shell, "sort=value.loss")), "8,11,,", "{flags}");
+
+        shell.printed("touch mended; u batch retry $(cat batch); u wait $(cat batch)");
+        assert_eq!(column(&table(&shell, "sort=-value.loss")), "11,10,8,", "{flags}");
+        assert_eq!(column(&table(&shell, "sort=-parameter.i&values=out/r{i}.json")), "4,,2,1", "{flags}");
+        for (file, cells) in [("", "value.loss,11,10,,8"), ("out/r{i}.json", "value.n,1,2,,4")] {
+            let download = api(&shell, &format!("results.csv?values={file}"));
+            assert_eq!(last_cells(&download), cells, "{flags}");
+            assert_eq!(csv(&format!("--values={file}")), download, "{flags}");
+            // With such a filter, the command reads the jobs one by one.
+            assert_eq!(csv(&format!("--values={file} --class sh")), download, "{flags}");
+        }
+        assert!(csv("").starts_with("i,output,state,exit_code,seconds,error,id\n"));
+    }
+    shell.fails(
+        "u output $(cat batch) --csv --values=r.json",
+        0,
+        "no job has values in a result file r.json",
+    );
+    shell.fails("u output $(cat batch) --csv --values=out/other", 0, "the file is not a JSON object");
+}
+
+#[tokio::test]
+async fn items_have_values_although_their_chunk_has_no_room_for_their_output() {
+    let shell = Shell::beside(Plan::of(1)).await;
+    shell.write("work", r#"printf '%0400000d\n{"n": %d}' 0 $1"#);
+    shell.printed(
+        "seq 3 | u submit sh --script work --each - --chunk 3 --print-batch > batch; u wait $(cat batch)",
+    );
+    assert_eq!(column(&table(&shell, "sort=-value.n")), "3,2,1");
+}
+
+#[tokio::test]
+async fn the_table_sorts_past_its_first_page_and_names_what_it_leaves_out() {
+    let shell = Shell::beside(Plan::of(1)).await;
+    let mut lines: Vec<String> = (1..=60).map(|n| format!(r#"{{"n": {n}, "own{n}": 0}}"#)).collect();
+    lines.push(json!({"n": "x".repeat(5_000)}).to_string());
+    shell.write("lines", lines.join("\n"));
+    shell.printed("u submit echo --each lines --print-batch > batch; u wait $(cat batch)");
+    assert!(column(&table(&shell, "sort=-value.n")).starts_with("60,59,"));
+    let end = table(&shell, "sort=-value.n&skip=58&x=number");
+    assert_eq!(column(&end), "2,1,");
+    assert_eq!(end["plot"]["points"][1], json!({"row": 1, "x": "59", "y": "59"}));
+    let omissions = [
+        "only the first 32 values and parameters are shown; the CSV has all",
+        "the values of 1 row are missing: in number 61, the last line has more than 4 KiB",
+    ];
+    assert_eq!(end["omissions"], json!(omissions));
+    assert!(api(&shell, "results.csv?values").contains(",value.own60\n"));
+}
