@@ -1,26 +1,29 @@
 //! Pages of batches: how far all of it is, what failed, and the buttons that act on all jobs at once.
 
 mod actions;
+mod address;
 mod graph;
 mod list;
+mod plot;
 mod progress;
 mod results;
 
-use api_types::{Batch, BatchSummary, ItemPage, Job};
+use api_types::{Batch, BatchSummary, BatchTable, ItemPage, Job};
 use askama::Template;
 use axum::extract::{Path, Query, State};
-use serde::Deserialize;
 
 use crate::api::Api;
 use crate::causes::Causes;
 use crate::frame::{Frame, PageError, Shown, rendered};
 use crate::job::Relative;
-use crate::limits::{GRAPH_JOBS, LINKED_TILES, RESULT_ROWS};
+use crate::limits::{GRAPH_JOBS, JOB_LIST_ITEMS, LINKED_TILES, RESULT_ROWS};
 use crate::rows::JobRow;
 use crate::screen;
 use crate::text::{self, When};
 use crate::warnings::Warnings;
+use address::Address;
 use graph::Graph;
+use plot::Plot;
 use progress::Progress;
 use results::Results;
 
@@ -39,6 +42,11 @@ struct BatchPage {
     tiles: Vec<Tile>,
     graph: Option<Graph>,
     results: Results,
+    plot: Option<Plot>,
+    /// What the table and the plot leave out.
+    omissions: Vec<String>,
+    /// The number of rows, if they are sorted.
+    sorted_rows: Option<u32>,
     skip: u32,
     /// The parameter `skip` of the next rows.
     next: Option<u32>,
@@ -56,17 +64,6 @@ struct Tile {
     class: &'static str,
     /// A job that fails or runs, and the tile's place among all jobs.
     link: Option<(String, String)>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Address {
-    /// Jobs before those of the table.
-    skip: String,
-    /// The step of a pipeline whose jobs the table has. Empty for all.
-    step: String,
-    /// The state of the items that the table has, in a batch of chunks. Empty for all.
-    state: String,
 }
 
 /// The query for the rows after `skip`, with a filter unless its value is empty.
@@ -115,9 +112,12 @@ pub(crate) async fn one(
         results = results.of_items(page.items, &summary, frame.now_ms);
         items = Some(of_items);
     }
-    Ok(rendered(&BatchPage {
+    let mut page = BatchPage {
         tiles: if graph.is_none() { tiles(&summary, progress.total) } else { Vec::new() },
         results,
+        plot: None,
+        omissions: Vec::new(),
+        sorted_rows: None,
         items,
         next,
         address,
@@ -133,7 +133,12 @@ pub(crate) async fn one(
         progress,
         summary,
         frame,
-    }))
+    };
+    if page.needs_table() {
+        let query = page.address.query("log", "skip", &skip.to_string());
+        page.add_table(api.get(&format!("{}/table?stale=1&{query}", path_of(&id)?)).await);
+    }
+    Ok(rendered(&page))
 }
 
 /// Reads the summary of a batch. A node of an earlier version has only its counts.
@@ -186,6 +191,61 @@ fn tiles(summary: &BatchSummary, total: u64) -> Vec<Tile> {
 }
 
 impl BatchPage {
+    /// The node reads all results for the table, which a large batch without values is spared.
+    fn needs_table(&self) -> bool {
+        let is_asked = !self.address.sort.is_empty() || !self.address.values.is_empty();
+        is_asked || self.results.may_have_values || results::may_have_values(&self.first, None)
+    }
+
+    fn add_table(&mut self, table: Result<BatchTable, PageError>) {
+        let mut table = match table {
+            Ok(table) => table,
+            Err(error) => {
+                let is_old = error.0.is_unknown_route() || error.0.status == 403;
+                let cause = if is_old { "the node runs an earlier version" } else { &error.0.detail };
+                self.omissions.push(format!("the rows are not sorted and have no values: {cause}"));
+                self.address.sort.clear();
+                return;
+            }
+        };
+        self.omissions = std::mem::take(&mut table.omissions);
+        let file = &self.address.values;
+        if !file.is_empty() && table.values.is_empty() && self.omissions.is_empty() {
+            self.omissions.push(format!("no job has values in a result file {}", text::excerpt(file)));
+        }
+        if !self.address.sort.is_empty() {
+            self.sorted_rows = Some(table.total);
+            self.next = Some(self.skip.saturating_add(RESULT_ROWS)).filter(|next| *next < table.total);
+        }
+        // Unsorted pages go on past the limits of the table.
+        if self.sorted_rows.is_some() || table.rows.len() >= self.results.rows.len() {
+            let results = Results::of_table(&table, file.is_empty(), &self.summary, self.frame.now_ms);
+            let earlier = std::mem::replace(&mut self.results, results);
+            if self.items.is_some() {
+                self.results.gallery = earlier.gallery;
+            }
+        }
+        self.results.has_values = !table.values.is_empty();
+        let is_log = !self.address.log.is_empty();
+        self.plot = table.plot.map(|data| Plot::new(data, is_log, &self.results.rows, self.skip));
+    }
+
+    /// The query of the table's download.
+    fn csv_query(&self) -> String {
+        if !self.results.has_values {
+            return self.layout().to_string();
+        }
+        format!("?values={}", crate::schedules::encoded(&self.address.values))
+    }
+
+    /// The result files to suggest for the values.
+    fn json_files(&self) -> Vec<&str> {
+        let files = self.first.result.iter().flat_map(|result| &result.files).flatten();
+        let is_json =
+            |name: &&str| name.rsplit('.').next().is_some_and(|end| end.eq_ignore_ascii_case("json"));
+        files.map(|file| file.name.as_str()).filter(is_json).take(JOB_LIST_ITEMS).collect()
+    }
+
     fn warnings(&self) -> Warnings {
         Warnings::new(&self.summary.warnings, None)
     }
@@ -209,6 +269,9 @@ impl BatchPage {
 
     /// The number of rows on all pages of the results.
     fn listed(&self) -> u32 {
+        if let Some(rows) = self.sorted_rows {
+            return rows;
+        }
         if let Some(items) = &self.items {
             return items.matching(&self.address.state) as u32;
         }
@@ -228,8 +291,6 @@ impl BatchPage {
     /// Words and addresses of the other pages.
     fn pages(&self) -> Vec<(&'static str, String)> {
         let (previous, next) = ((self.skip > 0).then(|| self.skip.saturating_sub(RESULT_ROWS)), self.next);
-        let (name, value) =
-            if self.items.is_some() { ("state", &self.address.state) } else { ("step", &self.address.step) };
         let last = self.listed().saturating_sub(1) / RESULT_ROWS * RESULT_ROWS;
         let all = [
             ("First", previous.and(Some(0))),
@@ -238,7 +299,9 @@ impl BatchPage {
             ("Last", next.and(Some(last))),
         ];
         all.into_iter()
-            .filter_map(|(word, skip)| Some((word, format!("?{}#results", query(skip?, name, value)))))
+            .filter_map(|(word, skip)| {
+                Some((word, format!("?{}#results", self.address.query("", "skip", &skip?.to_string()))))
+            })
             .collect()
     }
 

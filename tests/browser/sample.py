@@ -1,5 +1,6 @@
 """What the walk over all pages looks at: a cluster in use, and then the worst that people can give it."""
 
+import json
 import time
 from urllib.parse import quote
 
@@ -25,6 +26,15 @@ def batch(url, name, jobs, wait=True):
     if wait:
         read(url, f"/batches/{made}?wait=60s")
     return f"/batches/{made}"
+
+
+def sweep(url, name, results):
+    """A batch whose jobs have two parameters, and print these objects."""
+    jobs = []
+    for number, result in enumerate(results):
+        labels = {"columns": "rate,seed", "rate": str(10 ** -(number // 4 % 3 + 1)), "seed": str(number % 4)}
+        jobs.append(named(name, json.dumps(result), "echo", labels))
+    return batch(url, name, jobs)
 
 
 def pipeline(failing=""):
@@ -65,6 +75,7 @@ def in_use(url):
         named("browser tests", "echo 'FAILED test_login: no button Log in' >&2; exit 1", ref="browser", after=["#build"], max_attempts=1),
         named("publish", "echo published", after=["#unit", "#browser"]),
     ])
+    fits = sweep(url, "fit", [{"loss": 1 / (3 + number * 5 % 12), "val": {"accuracy": 0.9}} for number in range(12)])
     report = send(url, "/pipelines", pipeline(failing="parts/d"))["batch"]
     read(url, f"/batches/{report}?wait=60s")
     orders = {"labels": {"project": "orders"}, "submitter": "anna", "max_attempts": 2, "retry": {"base": "100ms"}}
@@ -96,6 +107,7 @@ def in_use(url):
         "job-succeeded": f"/jobs/{done}",
         "batches": "/batches",
         "batch": encoded,
+        "batch-values": fits + "?sort=value.loss&log=1",
         "batch-steps": steps,
         "batch-pipeline": f"/batches/{report}",
         "schedules": "/schedules",
@@ -124,6 +136,7 @@ def at_its_worst(url):
     jobs += [named(f"{long}{number}", long, "echo") for number in range(55)]
     ended = batch(url, name, jobs)
     batch(url, long[:60], [named(f"{long}{number}", "true", delay="1h") for number in range(55)], wait=False)
+    values = sweep(url, "values", [{TURNED: number, "": TURNED + str(number), long: long} for number in range(55)])
     fields = {"class": "sh", "payload": script, "args": [TURNED], "max_attempts": 1, "labels": labels, "submitter": TURNED}
     failed = send(url, "/jobs?wait=30s", fields)["id"]
     return {
@@ -131,6 +144,7 @@ def at_its_worst(url):
         "jobs-hostile": "/jobs?q=" + quote(EVIL),
         "job-hostile": f"/jobs/{failed}",
         "job-hostile-edit": f"/jobs/new?from={failed}",
+        "batch-values-hostile": values + "?x=value.",
         "batch-hostile": ended,
         "schedule-hostile": "/schedules/" + quote(name, safe=""),
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api_types::{BatchStep, BatchSummary, Item, Job, cells_of};
+use api_types::{BatchStep, BatchSummary, BatchTable, Item, Job, PARAMETER_PREFIX, cells_of, number_of};
 
 use crate::job::Relative;
 use crate::limits::{BATCH_PICTURES, LABEL_CHARS, RESULT_COLUMNS};
@@ -12,10 +12,16 @@ use crate::text;
 
 /// Most jobs that a row names of those that it waits for.
 const NAMED_PARENTS: usize = 4;
+/// A value with more characters is rounded.
+const EXACT_CHARS: usize = 10;
 
 pub(super) struct Results {
-    /// The names of the parameters, if the jobs were made of a table.
+    /// The columns of the parameters, if the jobs were made of a table.
     pub(super) columns: Vec<String>,
+    pub(super) value_columns: Vec<String>,
+    /// Whether these rows suggest that the batch has values, and whether it has any.
+    pub(super) may_have_values: bool,
+    pub(super) has_values: bool,
     pub(super) rows: Vec<ResultRow>,
     pub(super) gallery: Gallery,
 }
@@ -26,6 +32,9 @@ pub(super) struct ResultRow {
     pub(super) name: String,
     /// One for each column, or none.
     pub(super) cells: Vec<String>,
+    pub(super) values: Vec<String>,
+    /// Its name is the call of a Python function.
+    pub(super) is_call: bool,
     /// The numbers of the jobs that it waits for.
     pub(super) after: String,
     pub(super) said: String,
@@ -50,6 +59,37 @@ impl Results {
         Self { gallery: self.gallery, ..Self::of_steps(&steps, summary, now_ms) }
     }
 
+    /// The rows of a table. Values that are `from_output` take the place of the last line.
+    pub(super) fn of_table(
+        table: &BatchTable,
+        from_output: bool,
+        summary: &BatchSummary,
+        now_ms: u64,
+    ) -> Self {
+        let steps: Vec<BatchStep> = table.rows.iter().map(|row| row.step.clone()).collect();
+        let mut results = Self::of_steps(&steps, summary, now_ms);
+        let has_any = |cells: &[String]| cells.iter().any(|cell| !cell.is_empty());
+        for (shown, row) in results.rows.iter_mut().zip(&table.rows) {
+            shown.cells = row.parameters.iter().map(|cell| short(cell)).collect();
+            if !has_any(&row.parameters) {
+                shown.cells.clear();
+            }
+            shown.values = row.values.iter().map(|cell| text::excerpt(cell)).collect();
+            if from_output && has_any(&row.values) {
+                shown.said.clear();
+            }
+            if let Some(call) = &row.call {
+                shown.name = short(call);
+                shown.is_call = true;
+            }
+        }
+        Self { columns: table.parameters.clone(), value_columns: table.values.clone(), ..results }
+    }
+
+    pub(super) fn shows_last_lines(&self) -> bool {
+        self.value_columns.is_empty() || self.rows.iter().any(|row| !row.said.is_empty())
+    }
+
     fn of_steps(steps: &[BatchStep], summary: &BatchSummary, now_ms: u64) -> Self {
         let first = steps.first().and_then(|step| cells_of(&step.job.labels));
         let first = first.filter(|cells| cells.len() <= RESULT_COLUMNS).unwrap_or_default();
@@ -63,6 +103,8 @@ impl Results {
                 job: Relative::new(job),
                 name: text::cut(&name(job, summary), 2 * LABEL_CHARS),
                 cells: cells.iter().flatten().map(|(_, cell)| short(cell)).collect(),
+                values: Vec::new(),
+                is_call: false,
                 after: after(&step.after),
                 said: said(step, now_ms),
                 took: if job.answered_by.is_some() { "cached".into() } else { super::took(job, now_ms) },
@@ -76,8 +118,34 @@ impl Results {
         Self {
             gallery: gallery(steps, &rows),
             rows,
-            columns: columns.iter().map(|name| short(name)).collect(),
+            columns: columns.iter().map(|name| format!("{PARAMETER_PREFIX}{name}")).collect(),
+            value_columns: Vec::new(),
+            may_have_values: steps.iter().any(|step| may_have_values(&step.job, step.last_line.as_deref())),
+            has_values: false,
         }
+    }
+}
+
+/// `last_line` stands for an output that is too long for lists.
+pub(super) fn may_have_values(job: &Job, last_line: Option<&str>) -> bool {
+    let output = job.output().unwrap_or_default();
+    let line = last_line.map_or_else(|| api_types::last_line(&output), String::from);
+    line.contains('{') || output.trim_ascii_end().ends_with(b"}") || job.is_python_call()
+}
+
+/// What people call a column.
+pub(super) fn heading(column: &str) -> String {
+    let name = column.split_once('.').map(|(_, name)| name).filter(|name| !name.trim().is_empty());
+    short(name.unwrap_or(column))
+}
+
+/// A value in a cell. Long fractions get six digits.
+pub(super) fn rounded(value: &str) -> String {
+    match number_of(value) {
+        Some(number) if value.len() > EXACT_CHARS && value.contains('.') && number.abs() < 1e5 => {
+            format!("{:?}", format!("{number:.5e}").parse().unwrap_or(number))
+        }
+        _ => text::cut(value, LABEL_CHARS),
     }
 }
 
