@@ -5,15 +5,18 @@
   const LOOKS = 20; // until the node that answers shows the new job
   const LOOK_MS = 100;
   const INLINE_FILES = 64;
+  const TYPING_MS = 300;
+  const EXAMPLES = { list: "a.txt\nb.txt", table: "lr\tseed\n0.1\t1\n0.01\t2", grid: "lr=0.1,0.01\nseed=1..3" };
   const by = (id) => document.getElementById(id);
   const form = document.querySelector('form[action="/submit"]');
   if (!form) return;
   const isEdit = Boolean(form.elements.copy);
+  const isRepeated = () => form.elements.repeat?.value in EXAMPLES;
   // 128 random bits; crypto.randomUUID is not there on plain http.
   const random = () => [...crypto.getRandomValues(new Uint8Array(16))].map((b) => b.toString(16).padStart(2, "0")).join("");
   const say = (parts, error = "") => { by("told").replaceChildren(...parts); by("error").textContent = error; };
-  // Variables and the addresses of packages may hold passwords, which a draft would write to disk.
-  const fields = () => [...new FormData(form)].filter(([name]) => name !== "env" && name !== "packages");
+  // Variables and the addresses of packages may hold passwords, so a draft has null in their place.
+  const fields = () => [...new FormData(form)].map(([name, value]) => [name, value && ["env", "packages"].includes(name) ? null : value]);
   // An edited job is no draft of the next new one.
   const keep = () => isEdit || sessionStorage.setItem("form", JSON.stringify(fields()));
   // The same example as the server's: Python that sleeps 10 to 60 s and prints a sum.
@@ -33,7 +36,13 @@
     Object.assign(place, { hidden: false, textContent: text });
     if (place.closest("details")) place.closest("details").open = true;
   };
+  const batchAccepted = ({ page, others }) => {
+    const link = Object.assign(document.createElement("a"), { href: page, textContent: "Go to the batch" });
+    say(["The batch is accepted. ", link, ".", ...others.map((line) => " " + line)]);
+    if (!others.length) { keep(); location.assign(page); }
+  };
   const accepted = async (job, isExample) => {
+    if (job.page) { batchAccepted(job); return; }
     const others = job.others || [];
     if (!job.warning && !others.length && !by("main").dataset.page) { keep(); location.assign("/jobs/" + job.id); return; }
     understudy.resume();
@@ -67,17 +76,21 @@
     for (const file of files) {
       if (![...chooser.files].includes(file)) throw "Other files were chosen: submit the job again.";
       by("sending").textContent = "Sending " + file.name + " …";
-      entries.push([file.name, await upload(file, (loaded) => Object.assign(by("sent"), { hidden: false, max: bytes, value: before + loaded }))]);
+      const entry = await upload(file, (loaded) => Object.assign(by("sent"), { hidden: false, max: bytes, value: before + loaded }));
+      // A node does this by itself only for files that go with the job.
+      if (await file.slice(0, 2).text() === "#!") entry.executable = true;
+      entries.push([file.name, entry]);
       before += file.size;
     }
     return Object.fromEntries(entries);
   };
+  const endTransfer = (text) => { by("sending").textContent = text; by("sent").hidden = true; };
   const choose = () => {
     const files = [...chooser.files], bytes = files.reduce((sum, file) => sum + file.size, 0);
     transfer?.abort();
     // The script and standard input share the limit with the files.
     const own = (stored = bytes > Number(chooser.dataset.mostBytes) / 2 || files.length > INLINE_FILES ? store(files, bytes) : null);
-    const end = (text) => { if (stored === own) { by("sending").textContent = text; by("sent").hidden = true; } };
+    const end = (text) => { if (stored === own) endTransfer(text); };
     if (own) own.then(() => end("The files are sent."), end); else end("");
   };
   chooser?.addEventListener("change", choose);
@@ -94,11 +107,14 @@
     if (isExample) body.set("act", "send");
     if (isExample || files.length === 0) return body;
     const inline = async () => Object.fromEntries(await Promise.all(files.map(async (file) => [file.name, await base64(file)])));
-    const fits = files.reduce((sum, file) => sum + file.size, 0) <= Number(chooser.dataset.mostBytes) && files.length <= INLINE_FILES;
+    const bytes = files.reduce((sum, file) => sum + file.size, 0);
+    const fits = bytes <= Number(chooser.dataset.mostBytes) && files.length <= INLINE_FILES;
     // After a failure they are sent once more, or go with the job as older nodes take them.
     const again = () => { if (fits) return inline(); choose(); return stored; };
+    // Each job of a batch would get a copy of a small file, so a batch stores those too.
+    const sent = !stored && isRepeated() ? store(files, bytes).finally(() => endTransfer("")) : stored;
     try {
-      body.set("files", JSON.stringify(await (stored ? stored.catch(again) : inline())));
+      body.set("files", JSON.stringify(await (sent ? sent.catch(again) : inline())));
     } catch (why) {
       return String(why);
     }
@@ -130,18 +146,52 @@
     }
   };
 
+  // The server makes the preview, with the code that makes the jobs.
+  let typing = 0, previewing = null;
+  const preview = async () => {
+    clearTimeout(typing);
+    previewing?.abort();
+    const { signal } = (previewing = new AbortController());
+    const body = new URLSearchParams(new FormData(form));
+    body.set("act", "preview-part");
+    try {
+      const answer = await fetch("/submit", { method: "POST", body, signal });
+      if (!answer.ok || answer.redirected) throw answer;
+      const part = new DOMParser().parseFromString(await answer.text(), "text/html").body;
+      if (part.innerHTML !== by("preview").innerHTML) by("preview").replaceChildren(...part.childNodes);
+    } catch (failure) {
+      if (!signal.aborted) by("preview").textContent = failure.status === 413 ? "The form is too large." : "The preview could not be loaded.";
+    }
+    if (!signal.aborted) by("preview").ariaBusy = "false";
+  };
+  const previewSoon = () => {
+    clearTimeout(typing);
+    previewing?.abort();
+    if (!isRepeated()) return;
+    by("preview").ariaBusy = "true";
+    by("f-items").placeholder = EXAMPLES[form.elements.repeat.value];
+    if (by("f-items").value.trim()) typing = setTimeout(preview, TYPING_MS); else by("preview").replaceChildren();
+  };
+
   // Back, a reload and More options give the form as it was. A job to edit, or a refused one, comes from the server.
   const draft = form.hasAttribute("data-given") ? [] : JSON.parse(sessionStorage.getItem("form") || "[]");
   for (const [name, value] of draft) {
     const field = form.elements[name];
-    if (field) field.value = value;
-    if (field && value && field.closest("details")) field.closest("details").open = true;
+    if (!field) continue;
+    if (value === null) say(["Variables and packages are not remembered: enter them again."]);
+    else if (field.type === "checkbox") field.checked = true;
+    else field.value = value;
+    if (value !== "" && field.closest?.("details")) field.closest("details").open = true;
   }
   form.addEventListener("input", keep);
+  form.addEventListener("input", previewSoon);
+  previewSoon();
   form.addEventListener("submit", (event) => {
     event.preventDefault();
     const act = event.submitter?.value;
-    if (act === "generate") fill(); else send(act === "send");
+    if (act === "generate") fill();
+    else if (act === "preview") preview().then(() => by("preview").scrollIntoView({ block: "nearest" }));
+    else send(act === "send");
   });
 
   // Without a script the sheet is opened by its address. As a modal dialog it keeps the focus, and Escape closes it.

@@ -43,6 +43,10 @@ pub(crate) const LABEL_CHARS: usize = 40;
 pub(crate) const HELD_ROWS: usize = 100;
 /// Largest standard input that the form shows. A larger one is kept as it is.
 pub(crate) const FORM_INPUT_BYTES: usize = 16 << 10;
+/// Jobs that the preview of a batch shows.
+pub(crate) const PREVIEW_JOBS: usize = 5;
+/// Forms that are expanded into batches at the same time. Further ones wait.
+pub(crate) const EXPANSIONS: usize = 2;
 /// Maximum length of the name of a node or schedule.
 pub(crate) const NAME_BYTES: usize = 100;
 /// Jobs on a page of the list.

@@ -1,6 +1,7 @@
 //! The form for new jobs. With a script the page sends it as a browser would, but asks for JSON and stays where it is.
 
 mod fields;
+mod repeat;
 
 use std::collections::BTreeSet;
 
@@ -19,6 +20,7 @@ use crate::frame::{self, Frame, PageError, Shown, rendered};
 use crate::warnings::Warnings;
 use crate::{example_payload, form, text};
 use fields::JobForm;
+use repeat::{Preview, Repeat};
 
 /// The form as a part of a page.
 #[derive(Template)]
@@ -28,6 +30,7 @@ pub(crate) struct FormPart {
     classes: BTreeSet<String>,
     /// Fields of the edited job that the form does not show.
     kept: Vec<String>,
+    preview: Preview,
     error: Option<String>,
     /// Whether only class and payload are shown.
     is_short: bool,
@@ -56,6 +59,7 @@ impl FormPart {
             form: JobForm { key, class, ..form },
             classes: frame.status.nodes.iter().flat_map(|node| node.classes.iter().cloned()).collect(),
             kept: Vec::new(),
+            preview: Preview::default(),
             error: None,
             is_short: false,
             is_page: false,
@@ -115,11 +119,12 @@ async fn show(api: &Api, form: JobForm, old: Option<JobFields>, error: Option<St
     let edited = old.as_ref().map(|old| (form.copy.clone(), name(old)));
     let is_given = !form.class.is_empty() || error.is_some();
     let kept = old.as_ref().map(fields::kept).unwrap_or_default();
-    let form = FormPart { kept, error, is_page: true, is_given, ..FormPart::of(&frame, form) };
+    let preview = if form.act == "preview" { Preview::of(&form).await } else { Preview::default() };
+    let form = FormPart { kept, preview, error, is_page: true, is_given, ..FormPart::of(&frame, form) };
     rendered(&FormPage { frame, form, edited })
 }
 
-/// `POST /submit`: redirects to the new job, or shows the form again with the error and the entered values.
+/// `POST /submit`: redirects to the new job or batch, or shows the form again with the error and the entered values.
 pub(crate) async fn submit(State(api): State<Api>, request: Request) -> Response {
     let wants_json = request.headers().get(header::ACCEPT).is_some_and(|accept| accept == "application/json");
     let (mut form, error) = match form::read::<JobForm>(request).await {
@@ -128,6 +133,12 @@ pub(crate) async fn submit(State(api): State<Api>, request: Request) -> Response
             let example = Some(example_payload::payload());
             return show(&api, JobForm { example, key: String::new(), ..form }, None, None).await;
         }
+        Ok(form) if form.act == "preview-part" => return rendered(&Preview::of(&form).await),
+        Ok(form) if form.act == "preview" => return show(&api, form, None, None).await,
+        Ok(form) if form.is_repeated() => match repeat::submit(&api, &form, wants_json).await {
+            Ok(response) => return response,
+            Err(error) => (form, error),
+        },
         Ok(form) => match send(&api, &form).await {
             Ok(job) => return accepted(&api, job, wants_json).await,
             Err(error) => (form, error),
@@ -179,21 +190,24 @@ async fn send(api: &Api, form: &JobForm) -> Result<Job, PageError> {
         Err(_) => ("/api/v1/jobs".to_string(), new_job(form).and_then(|form| form.fields())),
     };
     let fields = fields.map_err(|message| PageError::new(422, "", &message))?;
-    api.post(&path, form::key(&form.key), &fields).await.map_err(|PageError(mut problem)| {
-        problem.detail = match problem.kind() {
-            Some(ProblemKind::KeyReused) => {
-                let id = problem.id.as_deref().unwrap_or("another one");
-                format!("This form was submitted before, as job {id}. Submit it again to create a new job.")
-            }
-            Some(ProblemKind::OutcomeUnknown) => {
-                "No answer came in time. The job may have been accepted; submitting this form again will not create a duplicate.".to_string()
-            }
-            _ if problem.is_unknown_route() => {
-                "The job was not accepted: the node runs an earlier version, which cannot edit jobs.".to_string()
-            }
-            _ if problem.detail.is_empty() => format!("The job was not accepted ({}).", problem.status),
-            _ => format!("The job was not accepted: {}.", problem.detail),
-        };
-        PageError(problem)
-    })
+    api.post(&path, form::key(&form.key), &fields).await.map_err(|error| explained(error, "job"))
+}
+
+/// Words a refusal of the API for the form. `subject` is "job" or "batch".
+fn explained(PageError(mut problem): PageError, subject: &str) -> PageError {
+    problem.detail = match problem.kind() {
+        Some(ProblemKind::KeyReused) => {
+            let id = problem.id.as_deref().unwrap_or("another one");
+            format!("This form was submitted before, as job {id}. Submit it again to create a new {subject}.")
+        }
+        Some(ProblemKind::OutcomeUnknown) => format!(
+            "No answer came in time. The {subject} may have been accepted; submitting this form again will not create a duplicate."
+        ),
+        _ if problem.is_unknown_route() => {
+            "The job was not accepted: the node runs an earlier version, which cannot edit jobs.".to_string()
+        }
+        _ if problem.detail.is_empty() => format!("The {subject} was not accepted ({}).", problem.status),
+        _ => format!("The {subject} was not accepted: {}.", problem.detail),
+    };
+    PageError(problem)
 }

@@ -7,6 +7,7 @@ use protocol::submit::HIDDEN_VALUE;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::repeat::Repeat;
 use crate::limits::{EXCERPT_CHARS, FORM_INPUT_BYTES};
 use crate::text;
 
@@ -44,6 +45,11 @@ pub(crate) struct JobForm {
     pub(crate) env: Option<String>,
     /// The text of a requirements file.
     pub(crate) packages: Option<String>,
+    pub(crate) repeat: Repeat,
+    /// The list, table or grid.
+    pub(crate) items: String,
+    /// Whether `0,5` in a table is passed as `0.5`.
+    pub(crate) decimal_point: bool,
     /// Id of the job that is edited. Its other fields stay.
     pub(crate) copy: String,
     /// The example of the course, which "Send payload" submits in place of all other fields.
@@ -113,6 +119,11 @@ impl JobForm {
             },
             ..Self::default()
         }
+    }
+
+    /// Whether the form stands for a batch. An edited job and the example of the course are never repeated.
+    pub(super) fn is_repeated(&self) -> bool {
+        self.repeat != Repeat::Once && self.copy.is_empty() && self.act != "send"
     }
 
     pub(crate) fn has_input(&self) -> bool {
@@ -322,7 +333,7 @@ fn amount(amount: Amount, of_whole: fn(u64) -> String) -> String {
 }
 
 /// Browsers send line ends as CR LF. Scripts need LF.
-fn lines(text: &str) -> String {
+pub(super) fn lines(text: &str) -> String {
     text.replace("\r\n", "\n")
 }
 

@@ -28,6 +28,7 @@ mod failures;
 mod file_trees;
 mod files;
 mod following;
+mod form;
 mod gpus;
 mod handover;
 mod history;
