@@ -86,6 +86,14 @@ def test_secrets_are_masked(monkeypatch, secret, value):
     assert "7391" not in str(summarized(value, args=[value]))
 
 
+def test_a_node_says_which_variables_are_secrets(url):
+    subprocess.run([PROGRAM, "secret", "set", "PASSWORD", "--server", url], input=b"open-sesame", check=True)
+    read = imported("reading", "import os\ndef read(_): return [os.environ['MODEL'], os.environ['PASSWORD']]").read
+    (job,) = Cluster(url).batch(read, [0], env={"MODEL": "resnet50"}, secrets=["PASSWORD"])
+    assert job.result() == ["resnet50", "open-sesame"]
+    assert job.info()["returned"] == "['resnet50', ***]"
+
+
 def test_pages_know_all_words_of_reports():
     text = (Path(__file__).parents[3] / "crates/api-types/src/command/python_call.rs").read_text()
     listed = text.partition("const REPORT_WORDS")[2].partition("];")[0]

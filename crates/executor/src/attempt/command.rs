@@ -28,6 +28,8 @@ pub(crate) const SLURM_RUNNER: &str = "slurm-job";
 const LINKS_VARIABLE: &str = "UNDERSTUDY_SLURM_LINKS";
 /// Tells the runner of a chunk which variables its items cannot override. Their names are separated by `=`.
 pub(crate) const FIXED_VARIABLE: &str = "_UNDERSTUDY_FIXED";
+/// Tells the runner of a Python call which variables to mask in its encoded summary, likewise separated.
+const SECRETS_VARIABLE: &str = "_UNDERSTUDY_SECRETS";
 /// The home folder of the user that the package creates. It is meant for the data of nodes alone.
 const SERVICE_HOME: &str = "/var/lib/understudy";
 
@@ -151,6 +153,10 @@ impl ExecutorSettings {
         fixed.extend(units);
         fixed.insert("UNDERSTUDY_JOB".to_owned(), attempt.job.to_string());
         fixed.insert("UNDERSTUDY_ATTEMPT".to_owned(), attempt.attempt.to_string());
+        if spec.class == "python" {
+            let names: Vec<&str> = spec.extensions.secrets.iter().map(String::as_str).collect();
+            fixed.insert(SECRETS_VARIABLE.to_owned(), names.join("="));
+        }
         if spec.payload.starts_with(chunk::FIRST_LINE.as_bytes()) {
             let names: Vec<&str> =
                 fixed.keys().map(String::as_str).chain(self.gpus.fixed_name(spec)).collect();

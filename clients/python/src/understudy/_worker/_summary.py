@@ -33,6 +33,7 @@ DEPTH = 4
 READ_ENTRIES = 200
 #: A node masks no shorter line of a secret.
 SECRET_BYTES = 6
+SECRETS_VARIABLE = "_UNDERSTUDY_SECRETS"
 
 
 class Note(str):
@@ -104,13 +105,16 @@ def secret_parts(value: str) -> list[str]:
 
 
 class Secrets:
-    """A node cannot mask an encoded text, and does not say which variables are secrets. So all count as such."""
+    """A node cannot mask an encoded text. One before 0.7.0 does not name the secrets, so all variables count there."""
 
     def __init__(self) -> None:
+        if SECRETS_VARIABLE in os.environ:
+            names = os.environ[SECRETS_VARIABLE].split("=")
+        else:
+            names = [name for name in os.environ if not name.startswith(("UNDERSTUDY_", "_UNDERSTUDY_"))]
         self.parts: list[str] = []
-        for name, value in os.environ.items():
-            if not name.startswith(("UNDERSTUDY_", "_UNDERSTUDY_")) or name.endswith("TOKEN"):
-                self.parts += secret_parts(value)
+        for name in [*names, "UNDERSTUDY_TOKEN", "UNDERSTUDY_JOB_TOKEN"]:
+            self.parts += secret_parts(os.environ.get(name, ""))
 
     def are_in(self, text: str) -> bool:
         return any(map(" ".join(text.split()).__contains__, self.parts))
