@@ -14,6 +14,8 @@ const WORD_FIELDS: [&str; 3] = ["args", "env", "outputs"];
 /// What takes regular expressions or programs with braces, beside the variants of awk and grep.
 const PATTERN_WORDS: [&str; 10] =
     ["sed", "rg", "perl", "python", "python3", "ruby", "jq", "rename", "-regex", "=~"];
+/// Most numbers in braces that are examined. For each, all text before it is read.
+const EXAMINED: usize = 100;
 
 pub(super) fn warning(job: &Map<String, Value>, placeholders: &Placeholders) -> Option<Message> {
     // `--replace` is the way to keep braces.
@@ -25,7 +27,8 @@ pub(super) fn warning(job: &Map<String, Value>, placeholders: &Placeholders) -> 
     if command.split([' ', '\n', '|', '/']).any(|word| word == "parallel") || command.contains(".format(") {
         return None;
     }
-    let mut found = in_braces(&command).filter(|(before, word)| is_position(before, word));
+    let numbers = in_braces(&command).filter(|(_, word)| word.contains(char::is_numeric));
+    let mut found = numbers.take(EXAMINED).filter(|(before, word)| is_position(before, word));
     let used =
         found.find_map(|(_, word)| Some(format!("{{{word}}}")).filter(|used| !placeholders.are_in(used)))?;
     if placeholders.are_columns() {
