@@ -74,7 +74,8 @@ impl Results {
             if !has_any(&row.parameters) {
                 shown.cells.clear();
             }
-            shown.values = row.values.iter().map(|cell| text::excerpt(cell)).collect();
+            shown.values =
+                row.values.iter().map(|cell| text::cut(&text::excerpt(cell), 2 * LABEL_CHARS)).collect();
             if from_output && has_any(&row.values) {
                 shown.said.clear();
             }
