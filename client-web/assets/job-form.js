@@ -17,8 +17,9 @@
   const say = (parts, error = "") => { by("told").replaceChildren(...parts); by("error").textContent = error; };
   // Variables and the addresses of packages may hold passwords, so a draft has null in their place.
   const fields = () => [...new FormData(form)].map(([name, value]) => [name, value && ["env", "packages"].includes(name) ? null : value]);
-  // An edited job is no draft of the next new one.
-  const keep = () => isEdit || sessionStorage.setItem("form", JSON.stringify(fields()));
+  // An edited job is no draft of the next new one. Nor is an accepted batch, which would repeat that one too.
+  let hasSentBatch = false;
+  const keep = () => isEdit || hasSentBatch || sessionStorage.setItem("form", JSON.stringify(fields()));
   // The same example as the server's: Python that sleeps 10 to 60 s and prints a sum.
   const upTo = (most) => crypto.getRandomValues(new Uint16Array(1))[0] % (most + 1);
   const fill = () => {
@@ -39,7 +40,9 @@
   const batchAccepted = ({ page, others }) => {
     const link = Object.assign(document.createElement("a"), { href: page, textContent: "Go to the batch" });
     say(["The batch is accepted. ", link, ".", ...others.map((line) => " " + line)]);
-    if (!others.length) { keep(); location.assign(page); }
+    hasSentBatch = true;
+    sessionStorage.removeItem("form");
+    if (!others.length) location.assign(page);
   };
   const accepted = async (job, isExample) => {
     if (job.page) { batchAccepted(job); return; }
@@ -175,7 +178,9 @@
 
   // Back, a reload and More options give the form as it was. A job to edit, or a refused one, comes from the server.
   const draft = form.hasAttribute("data-given") ? [] : JSON.parse(sessionStorage.getItem("form") || "[]");
-  for (const [name, value] of draft) {
+  // The short form would submit the placeholders as they are.
+  const fitsDraft = form.elements.repeat || !(Object.fromEntries(draft).repeat in EXAMPLES);
+  for (const [name, value] of fitsDraft ? draft : []) {
     const field = form.elements[name];
     if (!field) continue;
     if (value === null) say(["Variables and packages are not remembered: enter them again."]);
@@ -183,7 +188,7 @@
     else field.value = value;
     if (value !== "" && field.closest?.("details")) field.closest("details").open = true;
   }
-  form.addEventListener("input", keep);
+  form.addEventListener("input", () => { hasSentBatch = false; keep(); });
   form.addEventListener("input", previewSoon);
   previewSoon();
   form.addEventListener("submit", (event) => {

@@ -41,6 +41,8 @@ class Repeat(BrowserTest):
         self.press(page)
         self.assertEqual(self.outputs(page), [f"{lr} {seed} {{lr}}\n" for lr in (0.1, 0.01) for seed in range(1, 10)])
         expect(page.locator("h1")).to_contain_text("fit")
+        page.goto(self.url + "/jobs/new")
+        expect(page.get_by_role("radio", name="No repeat")).to_be_checked()
 
     def test_a_table_from_a_spreadsheet_works_with_and_without_a_script(self):
         table = 'who\trate\r\nO\'Neil, $(x)\t0,5\r\n\t\r\n"two\n""lines"""\t2\r\n'
