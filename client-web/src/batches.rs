@@ -16,7 +16,7 @@ use crate::api::Api;
 use crate::causes::Causes;
 use crate::frame::{Frame, PageError, Shown, rendered};
 use crate::job::Relative;
-use crate::limits::{GRAPH_JOBS, JOB_LIST_ITEMS, LINKED_TILES, RESULT_ROWS};
+use crate::limits::{GRAPH_JOBS, JOB_LIST_ITEMS, LINKED_TILES, RESULT_ROWS, SEARCHED_ROWS};
 use crate::rows::JobRow;
 use crate::screen;
 use crate::text::{self, When};
@@ -193,8 +193,14 @@ fn tiles(summary: &BatchSummary, total: u64) -> Vec<Tile> {
 impl BatchPage {
     /// The node reads all results for the table, which a large batch without values is spared.
     fn needs_table(&self) -> bool {
-        let is_asked = !self.address.sort.is_empty() || !self.address.values.is_empty();
-        is_asked || self.results.may_have_values || results::may_have_values(&self.first, None)
+        let has_other_rows = self.listed() > RESULT_ROWS && self.succeeded() > 0;
+        let shows_success = self.results.rows.iter().any(|row| row.job.look() == "succeeded");
+        if has_other_rows && (self.listed() <= SEARCHED_ROWS || !shows_success) {
+            return true;
+        }
+        self.address.asks_for_table()
+            || self.results.may_have_values
+            || results::may_have_values(&self.first, None)
     }
 
     fn add_table(&mut self, table: Result<BatchTable, PageError>) {
@@ -202,6 +208,9 @@ impl BatchPage {
             Ok(table) => table,
             Err(error) => {
                 let is_old = error.0.is_unknown_route() || error.0.status == 403;
+                if is_old && !self.address.asks_for_table() {
+                    return;
+                }
                 let cause = if is_old { "the node runs an earlier version" } else { &error.0.detail };
                 self.omissions.push(format!("the rows are not sorted and have no values: {cause}"));
                 self.address.sort.clear();

@@ -29,6 +29,8 @@ pub(crate) const ESTIMATED_JOBS: u64 = protocol::limits::BATCH_JOBS as u64;
 pub(crate) const GRAPH_JOBS: u64 = 40;
 /// Jobs on a page of its results, as the API lists them.
 pub(crate) const RESULT_ROWS: u32 = 50;
+/// A larger batch is not searched for values if the rows on the page have succeeded without any.
+pub(crate) const SEARCHED_ROWS: u32 = 1_000;
 /// Most parameters that get a column each. More are written in one.
 pub(crate) const RESULT_COLUMNS: usize = 6;
 /// Most pictures on that page.

@@ -24,6 +24,10 @@ pub(crate) struct Address {
 }
 
 impl Address {
+    pub(super) fn asks_for_table(&self) -> bool {
+        !self.sort.is_empty() || !self.values.is_empty()
+    }
+
     /// The fields that a link or a form passes on: all but `skip` and those in `except`, separated by commas.
     pub(super) fn kept(&self, except: &str) -> Vec<(&'static str, &str)> {
         let mut fields = vec![
