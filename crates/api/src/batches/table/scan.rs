@@ -7,7 +7,7 @@ use api_types::{BatchStep, Cell, ITEM_LABEL, Item, PARAMETER_PREFIX, TABLE_ITEMS
 use http_service::Problem;
 use node_services::batch_items;
 use text::parse_time;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::batches::items::reader::ItemReader;
 use crate::context::ApiContext;
@@ -35,12 +35,11 @@ pub(super) async fn update(
         let known = earlier.as_ref().and_then(|earlier| earlier.jobs.get(&job.id));
         let scanned = match known {
             Some(known) if known.state == Some(job.state) && known.position == position => Arc::clone(known),
+            // A job that is begun is finished, so that each request gets further.
+            _ if Instant::now() < deadline => Arc::new(read(&mut reader, job, position).await?),
             _ => {
-                let Ok(read) = timeout_at(deadline, read(&mut reader, job, position)).await else {
-                    omissions.push(format!("{} so far; reload to read more", only()));
-                    break;
-                };
-                Arc::new(read?)
+                omissions.push(format!("{} so far; reload to read more", only()));
+                break;
             }
         };
         rows += scanned.rows.len();
