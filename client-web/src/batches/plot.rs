@@ -1,4 +1,5 @@
 //! The scatter plot of a batch. Places are percents, so that the browser stretches it but not its texts.
+#![expect(clippy::float_arithmetic, reason = "the values of jobs are floats, and are only drawn")]
 
 use std::collections::BTreeSet;
 
