@@ -98,6 +98,7 @@ mod top;
 mod typed;
 mod upgrade;
 mod usage;
+mod values;
 mod very_folder;
 mod views;
 mod warnings;

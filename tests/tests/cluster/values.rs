@@ -60,11 +60,7 @@ async fn jobs_and_chunks_have_the_values_of_their_newest_success_in_every_view()
         }
         assert!(csv("").starts_with("i,output,state,exit_code,seconds,error,id\n"));
     }
-    shell.fails(
-        "u output $(cat batch) --csv --values=r.json",
-        0,
-        "no job has values in a result file r.json",
-    );
+    shell.fails("u output $(cat batch) --csv --values=r.json", 0, "item 1, the result has no file r.json");
     shell.fails("u output $(cat batch) --csv --values=out/other", 0, "the file is not a JSON object");
 }
 
@@ -91,7 +87,7 @@ async fn the_table_sorts_past_its_first_page_and_names_what_it_leaves_out() {
     assert_eq!(end["plot"]["points"][1], json!({"row": 1, "x": "59", "y": "59"}));
     let omissions = [
         "only the first 32 values and parameters are shown; the CSV has all",
-        "the values of 1 row are missing: in number 61, the last line has more than 4 KiB",
+        "values are missing in 1 row: in number 61, the last line has more than 4 KiB",
     ];
     assert_eq!(end["omissions"], json!(omissions));
     assert!(api(&shell, "results.csv?values").contains(",value.own60\n"));

@@ -2,11 +2,12 @@
 
 use std::fmt;
 
+use protocol::item::PathPart;
 use serde::Deserializer as _;
 use serde::de::{MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use crate::{ITEM_LABEL, Item, PythonCall, cells_of, is_default};
+use crate::{ITEM_LABEL, Item, Job, PythonCall, cells_of, is_default};
 
 /// Largest JSON object that is read.
 pub const VALUES_BYTES: usize = 4 << 10;
@@ -16,6 +17,8 @@ pub const VALUES_FILE_BYTES: usize = 2 * VALUES_BYTES + 2;
 pub const VALUE_PREFIX: &str = "value.";
 /// An object with a longer name stays one value. This also limits how deep objects are entered.
 const PATH_BYTES: usize = 100;
+/// The last key of a dictionary that the runner of a Python call has shortened.
+const CUT_MARK: &str = "…";
 /// What Python writes for numbers that JSON lacks.
 const NON_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
 
@@ -30,7 +33,7 @@ objects! {
     pub struct Values {
         /// The members of its JSON object in their order, if it has succeeded. Nested ones have names such as `val.loss`.
         pub members: Vec<Cell>,
-        /// Why an object or a file was not read.
+        /// Why an object or a file was not read, or only in part.
         #[serde(skip_serializing_if = "is_default")]
         pub problem: Option<String>,
         /// Of a Python function: its call, such as `train(3)`.
@@ -80,11 +83,7 @@ impl ValueSource {
             path = format!("{}/{}/", chunk::RESULTS, chunk::item_folder(item.number));
         }
         for part in self.name().split_inclusive('}') {
-            let replaced = cells.iter().find_map(|(name, cell)| {
-                let before = part.strip_suffix(&format!("{{{name}}}"))?;
-                Some(format!("{before}{cell}"))
-            });
-            path.push_str(replaced.as_deref().unwrap_or(part));
+            path.push_str(replaced(part, &cells).as_deref().unwrap_or(part));
         }
         let parts: Vec<&str> = path.split('/').filter(|part| *part != ".").collect();
         Some(parts.join("/"))
@@ -94,28 +93,54 @@ impl ValueSource {
     #[must_use]
     pub fn values(&self, item: &Item, output: &[u8], file: Option<&[u8]>) -> Values {
         let mut values = Values::default();
-        let mut json = None;
-        if let Some(call) = PythonCall::of_output(output) {
-            values.call = Some(call.call);
-            values.arguments = call.arguments.into_iter().map(|(name, text)| Cell { name, text }).collect();
-            values.returned = call.value;
-            json = call.json.filter(|json| json.starts_with('{'));
+        let call = PythonCall::of_output(output);
+        if item.job.has_succeeded() {
+            let members = match (self, file, &call) {
+                (Self::File(_), Some(file), _) => of_file(file),
+                (Self::File(name), None, _) => without_file(&item.job, name),
+                (Self::Output, _, Some(call)) => of_call(call, &item.job, output),
+                (Self::Output, _, None) => of_last_line(output),
+            };
+            values.problem = members.as_ref().err().cloned();
+            values.members = members.unwrap_or_default();
         }
-        if !item.job.has_succeeded() {
-            return Values { returned: None, ..values };
+        let Some(call) = call else { return values };
+        if values.members.pop_if(|last| last.name == CUT_MARK).is_some() {
+            values.problem = Some("the returned dictionary is too large to be shown whole".into());
         }
-        let members = match (self, json) {
-            (Self::File(_), _) => file.map_or(Ok(Vec::new()), of_file),
-            (Self::Output, Some(json)) => Ok(members_of(&json).unwrap_or_default()),
-            (Self::Output, None) if item.job.is_python_call() => {
-                of_last_line(item.job.printed(&String::from_utf8_lossy(output)).as_bytes())
-            }
-            (Self::Output, None) => of_last_line(output),
-        };
-        match members {
-            Ok(members) => Values { members, ..values },
-            Err(problem) => Values { problem: Some(problem), ..values },
+        values.call = Some(call.call);
+        values.arguments = call.arguments.into_iter().map(|(name, text)| Cell { name, text }).collect();
+        values.returned = call.value.filter(|_| item.job.has_succeeded());
+        values
+    }
+}
+
+/// A text that ends with a placeholder, with the cell or a part of its path in that place.
+fn replaced(text: &str, cells: &[(String, String)]) -> Option<String> {
+    let (before, word) = text.strip_suffix('}')?.rsplit_once('{')?;
+    for part in PathPart::ALL {
+        if let Some((_, cell)) = cells.iter().find(|(name, _)| word.strip_suffix(part.mark()) == Some(name)) {
+            return Some(format!("{before}{}", part.of(cell)));
         }
+    }
+    None
+}
+
+/// The jobs of a list or a table are alike, while a final job or another step has other files.
+fn without_file(job: &Job, name: &str) -> Result<Vec<Cell>, String> {
+    if job.item().is_none() || job.labels.contains_key("step") {
+        return Ok(Vec::new());
+    }
+    Err(format!("the result has no file {name}"))
+}
+
+fn of_call(call: &PythonCall, job: &Job, output: &[u8]) -> Result<Vec<Cell>, String> {
+    if call.is_chunk() {
+        return Err("several calls share the job; chunksize=1 gives each a row".into());
+    }
+    match call.json.as_deref().map(members_of) {
+        Some(Ok(members)) => Ok(members),
+        _ => of_last_line(job.printed(&String::from_utf8_lossy(output)).as_bytes()),
     }
 }
 
@@ -136,7 +161,11 @@ fn of_last_line(output: &[u8]) -> Result<Vec<Cell>, String> {
         return if line.ends_with(b"}") { Err(too_large("the last line")) } else { Ok(Vec::new()) };
     }
     let line = text::plain_text(&String::from_utf8_lossy(line));
-    Ok(members_of(line.trim_start_matches('\u{feff}')).unwrap_or_default())
+    let line = line.trim_start_matches('\u{feff}').trim();
+    if !line.starts_with('{') || !line.ends_with('}') {
+        return Ok(Vec::new());
+    }
+    members_of(line).map_err(|_| r#"the last line is not JSON such as {"loss": 0.3}"#.to_string())
 }
 
 fn of_file(bytes: &[u8]) -> Result<Vec<Cell>, String> {
@@ -147,7 +176,7 @@ fn of_file(bytes: &[u8]) -> Result<Vec<Cell>, String> {
     if json.len() > VALUES_BYTES {
         return Err(too_large("the file"));
     }
-    members_of(&json).map_err(|_| "the file is not a JSON object".to_string())
+    members_of(&json).map_err(|error| format!("the file is not a JSON object; see its line {}", error.line()))
 }
 
 fn members_of(json: &str) -> serde_json::Result<Vec<Cell>> {

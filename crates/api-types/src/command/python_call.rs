@@ -59,6 +59,11 @@ impl PythonCall {
         tail.rsplit(|byte| *byte == b'\n').find_map(Self::of_line)
     }
 
+    /// Whether the job has made several calls, so that it reads as `train(3) and 9 more`.
+    pub(crate) fn is_chunk(&self) -> bool {
+        self.call.ends_with(" more")
+    }
+
     fn of_line(line: &[u8]) -> Option<Self> {
         let line = line.strip_suffix(b"~")?;
         let start = line.iter().rposition(|byte| *byte == b'~')?;

@@ -100,7 +100,7 @@ fn add_columns(table: &mut BatchTable, rows: &[Row<'_>]) {
     if let Some(first) = unread.first() {
         let count = text::counted(unread.len() as u64, "row");
         let example = format!("in number {}, {}", first.text("number"), first.text("problem"));
-        table.omissions.push(format!("the values of {count} are missing: {example}"));
+        table.omissions.push(format!("values are missing in {count}: {example}"));
     }
 }
 

@@ -43,7 +43,7 @@ pub(crate) struct ResultFlags {
     /// With --csv: character between cells, such as ';', or tab [default: ,]
     #[arg(long, value_name = "CHAR", requires = "csv", value_parser = separator)]
     separator: Option<char>,
-    /// With --csv: add a column for each value of the JSON object in a job's last line, or in this result file
+    /// With --csv: add a column for each value of the JSON object in a job's last line; --values=FILE reads a result file
     #[arg(long, value_name = "FILE", requires = "csv", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     values: Option<String>,
     /// Write the files of --output to this folder; of a job without files, its output

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
-use crate::{Job, ResultTable};
+use crate::ResultTable;
 
 fn item(state: &str) -> Item {
     Item::of_job(Job { state: state.into(), ..Job::default() }, 1)
@@ -33,9 +33,11 @@ fn members_keep_their_order_and_their_digits() {
 
 #[test]
 fn other_output_and_failed_jobs_have_no_values() {
-    for output in ["", "3", "[1]", "{'a': 1}", "{\"a\": 1}\ndone", "{\"a\": 1} {\"a\": 2}", "loss {\"a\": 1}"]
-    {
+    for output in ["", "3", "[1]", "{\"a\": 1}\ndone", "loss {\"a\": 1}"] {
         assert_eq!(printed(output), Values::default(), "{output}");
+    }
+    for values in ["{'a': 1}", "{\"a\": 1} {\"a\": 2}"].map(printed) {
+        assert!(values.members.is_empty() && values.problem.unwrap().contains("is not JSON"));
     }
     assert_eq!(ValueSource::Output.values(&item("failed"), b"{\"a\": 1}", None), Values::default());
 }
@@ -56,14 +58,14 @@ fn a_file_is_read_as_people_save_it() {
     let utf_16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     assert_eq!(pairs(&saved(text.as_bytes())), ["größe=[1,2]"]);
     assert_eq!(pairs(&saved(&utf_16)), ["größe=[1,2]"]);
-    assert_eq!(saved(b"loss: 1").problem.unwrap(), "the file is not a JSON object");
+    assert_eq!(saved(b"{\"a\": 1,\n}").problem.unwrap(), "the file is not a JSON object; see its line 2");
 }
 
 #[test]
 fn the_name_of_a_file_takes_each_parameter_once() {
     let mut item = item("succeeded");
-    item.job.labels = serde_json::from_value(json!({"columns": "a,b", "a": "{b}", "b": "2"})).unwrap();
-    assert_eq!(ValueSource::named("./{a}-{b}{c}.json").path_of(&item).unwrap(), "{b}-2{c}.json");
+    item.job.labels = serde_json::from_value(json!({"columns": "a,b", "a": "{b}", "b": "in/2.txt"})).unwrap();
+    assert_eq!(ValueSource::named("./{a}-{b/.}{c}.json").path_of(&item).unwrap(), "{b}-2{c}.json");
 }
 
 #[test]

@@ -92,7 +92,7 @@ impl PendingRows {
         }
         let warning = match (self.first_problem, self.source) {
             (Some(problem), _) => {
-                format!("the values of {} are missing: {problem}", counted(self.unread, "row"))
+                format!("values are missing in {}: {problem}", counted(self.unread, "row"))
             }
             _ if self.has_values || !self.has_success => return Ok(()),
             (None, ValueSource::File(name)) => format!("no job has values in a result file {name}"),
