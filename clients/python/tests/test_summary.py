@@ -4,6 +4,7 @@
 # ruff: noqa: F811
 
 import base64
+import csv
 import functools
 import html
 import json
@@ -16,7 +17,7 @@ from typing import get_args
 import joblib
 import numpy as np
 import pytest
-from conftest import PROGRAM
+from conftest import PROGRAM, Nodes
 from test_runner import imported, own_folder, url  # noqa: F401
 
 from understudy import Cluster
@@ -86,12 +87,37 @@ def test_secrets_are_masked(monkeypatch, secret, value):
     assert "7391" not in str(summarized(value, args=[value]))
 
 
-def test_a_node_says_which_variables_are_secrets(url):
+def test_a_node_says_which_variables_are_secrets(tmp_path_factory, request):
+    key = tmp_path_factory.mktemp("secrets") / "key"
+    key.touch(0o600)
+    key.write_text("0123456789abcdef" * 4)
+    nodes = Nodes(key.parent, 1, f"--secrets-key-file={key}")
+    request.addfinalizer(nodes.end)
+    url = nodes.leader()
     subprocess.run([PROGRAM, "secret", "set", "PASSWORD", "--server", url], input=b"open-sesame", check=True)
     read = imported("reading", "import os\ndef read(_): return [os.environ['MODEL'], os.environ['PASSWORD']]").read
     (job,) = Cluster(url).batch(read, [0], env={"MODEL": "resnet50"}, secrets=["PASSWORD"])
     assert job.result() == ["resnet50", "open-sesame"]
     assert job.info()["returned"] == "['resnet50', ***]"
+
+
+def test_a_table_has_the_values_of_single_calls_and_says_which_are_missing(url):
+    text = """def fit(n): print('{"printed": %d}' % n); return {f"k{i}": i / 2 for i in range(n)} or None"""
+    fit = imported("tabled", text).fit
+
+    def table(sizes, **options):
+        Cluster(url).batch(fit, sizes, name="tabled", **options).results()
+        words = [PROGRAM, "output", "--batch", "tabled", "--csv", "--values", "--server", url]
+        ended = subprocess.run(words, capture_output=True, text=True, check=True)
+        return list(csv.DictReader(ended.stdout.splitlines(keepends=True))), ended.stderr
+
+    rows, said = table([0, 2, 70])
+    cells = [(row["call"], row["value.printed"], row["value.k1"]) for row in rows]
+    assert cells == [("fit(0)", "0", ""), ("fit(2)", "", "0.5"), ("fit(70)", "", "0.5")]
+    assert rows[1]["output"] == '{"printed": 2}'
+    assert "too large" in said and "value.…" not in rows[0]
+    (row,), said = table([1, 2], chunksize=2)
+    assert "value.printed" not in row and "chunksize=1" in said
 
 
 def test_pages_know_all_words_of_reports():

@@ -87,6 +87,18 @@ impl Item {
         }
     }
 
+    /// The output for a table. One that has the value of a Python call does without its encoded form.
+    ///
+    /// # Errors
+    /// The answer has invalid base64.
+    pub fn table_output(&self) -> Result<Vec<u8>, base64::DecodeError> {
+        let output = self.job.output()?;
+        if self.values.as_ref().is_some_and(|values| values.call.is_some()) {
+            return Ok(self.job.printed(&String::from_utf8_lossy(&output)).into());
+        }
+        Ok(output)
+    }
+
     /// The standard error of an item in a chunk.
     ///
     /// # Errors

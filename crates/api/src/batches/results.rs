@@ -42,7 +42,7 @@ pub(crate) async fn table(context: ApiContext, call: Call) -> Reply {
         // An error closes the connection, so that the client does not take the part for the whole.
         let next = reader.next().await.map_err(|_| io::Error::other("a result is gone"))?;
         let Some(item) = next else { return Ok(None) };
-        let row = table.row(&item.job, &item.job.output().map_err(io::Error::other)?).0;
+        let row = table.row(&item.job, &item.table_output().map_err(io::Error::other)?).0;
         let row = row + &table.value_cells(&item.values.unwrap_or_default()) + "\n";
         Ok(Some((row, (reader, table, ledger))))
     });

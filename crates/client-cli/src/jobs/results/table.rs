@@ -40,7 +40,8 @@ pub(super) async fn print(client: &Client, items: Items<'_>, separator: char) ->
     let mut counts = api_types::WarningCounts::default();
     while let Some(item) = jobs.try_next().await? {
         let job = &item.job;
-        let printed = job.output().map_err(|cause| Failure::error(format!("reading the output: {cause}")))?;
+        let printed =
+            item.table_output().map_err(|cause| Failure::error(format!("reading the output: {cause}")))?;
         let (row, is_cut) = table.row(job, &printed);
         match &mut pending {
             Some(pending) => pending.add(&mut table, &item, &row)?,
