@@ -75,7 +75,9 @@ class Repeat(BrowserTest):
             if not has_script:
                 expect(page.locator("#error")).to_be_in_viewport()
             self.refused(422)
-            self.assertEqual([page.input_value(field) for field in ("#f-items", "#payload", "#f-env")], [grid, "echo {a}", "A=1"])
+            self.assertEqual(
+                [page.input_value(field) for field in ("#f-items", "#payload", "#f-env")], [grid, "echo {a}", "A=1"]
+            )
             expect(page.get_by_role("radio", name="Grid")).to_be_checked()
 
     def test_a_lost_answer_makes_no_second_batch(self):
@@ -109,7 +111,12 @@ class Repeat(BrowserTest):
         page.wait_for_url(re.compile("/jobs/[0-9A-Z]{26}$"))
 
     def test_nodes_variables_and_secrets_reach_the_job_and_can_be_edited(self):
-        subprocess.run([PROGRAM, "--server", self.url, "secret", "set", "FORM_KEY"], input=b"12345678", check=True, capture_output=True)
+        subprocess.run(
+            [PROGRAM, "--server", self.url, "secret", "set", "FORM_KEY"],
+            input=b"12345678",
+            check=True,
+            capture_output=True,
+        )
         node = self.cluster.nodes[-1]["name"]
         page = self.form("List", "x", 'echo "$A ${#FORM_KEY}"')
         page.get_by_text("Variables, secrets and packages").click()
