@@ -113,7 +113,7 @@ class Batches(BrowserTest):
         expect(page.locator("#scale")).to_contain_text("2 jobs")
         page.get_by_role("link", name="Next").click()
         expect(page.locator("#results tbody tr").first.locator(".name .of")).to_have_text(["51", "after 1"])
-        page.get_by_role("link", name="Last").click()
+        page.get_by_role("link", name="Last", exact=True).click()
         expect(page.locator("#range")).to_have_text("1,951 to 2,000 of 2,000")
 
 

@@ -151,7 +151,7 @@ class Many(WithOwnJobs):
             self.assertEqual([job.get("held", False) for job in self.own_jobs()], [said == "held"] * 4)
             page.get_by_role("link", name="Go back").click()
         page.locator(".pick input").first.check()
-        page.get_by_role("button", name="Go back").click()
+        page.get_by_role("button", name="Cancel").click()
         expect(page.locator("h1")).to_have_text("Cancel 1 job?")
         page.get_by_role("button", name="Cancel it").click()
         page.get_by_role("link", name="Go back").click()
