@@ -90,7 +90,7 @@ def test_secrets_are_masked(monkeypatch, secret, value):
 def test_a_node_says_which_variables_are_secrets(tmp_path_factory, request):
     key = tmp_path_factory.mktemp("secrets") / "key"
     key.touch(0o600)
-    key.write_text("0123456789abcdef" * 4)
+    key.write_bytes(base64.b64encode(bytes(range(32))))
     nodes = Nodes(key.parent, 1, f"--secrets-key-file={key}")
     request.addfinalizer(nodes.end)
     url = nodes.leader()
