@@ -72,6 +72,7 @@ async fn items_have_values_although_their_chunk_has_no_room_for_their_output() {
         "seq 3 | u submit sh --script work --each - --chunk 3 --print-batch > batch; u wait $(cat batch)",
     );
     assert_eq!(column(&table(&shell, "sort=-value.n")), "3,2,1");
+    assert_eq!(api(&shell, "items?output=none&values").matches(r#"{"name":"n","#).count(), 3);
 }
 
 #[tokio::test]
