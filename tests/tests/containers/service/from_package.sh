@@ -38,7 +38,8 @@ rm -r /etc/understudy
 echo '# mine' >/etc/systemd/system/understudy.service
 /root/understudy init --service
 grep mine /etc/systemd/system/understudy.service.before-setup
-succeeds dpkg --install /given/*.deb
+# dpkg asks about the settings that are there already. This is its default answer.
+succeeds dpkg --force-confold --install /given/*.deb
 said 'sudo /usr/bin/understudy join --service'
 /usr/bin/understudy join --service
 node_runs /usr/bin/understudy
