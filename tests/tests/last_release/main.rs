@@ -181,6 +181,23 @@ async fn three_released_nodes_are_upgraded_one_by_one_under_load_and_keep_one_le
 }
 
 #[tokio::test]
+async fn restart_advises_an_update_only_for_nodes_that_still_run_the_release() {
+    let mut cluster = old().start().await;
+    // A released node tells its version only if it is asked itself, so the first node is asked about the others.
+    let is_advised = |cluster: &Cluster, k: usize| {
+        let bash = Bash { program: program(), server: cluster.node(1).url(), folder: cluster.folder() };
+        bash.printed(&format!("u restart {} 2>&1", cluster.node(k).name)).contains("to update it")
+    };
+    assert!(is_advised(&cluster, 2), "all nodes are old");
+    new().install(&mut cluster, 2);
+    assert!(!is_advised(&cluster, 2), "only other nodes are old");
+    new().stop_and_start(&mut cluster, 1).await;
+    assert!(is_advised(&cluster, 3), "only this node is old");
+    new().install(&mut cluster, 3);
+    assert!(!is_advised(&cluster, 3), "all nodes are new");
+}
+
+#[tokio::test]
 async fn the_released_clients_work_with_new_nodes() {
     old().work(&new().start().await, 2, "old-clients");
 }

@@ -19,7 +19,7 @@ use crate::warnings;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Pause between two looks at a node that restarts.
 const POLL_PAUSE: Duration = Duration::from_millis(100);
-/// How long nodes get to report their settings after the last restart.
+/// How long nodes get to report their level and settings after the last restart.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The nodes to restart.
@@ -49,7 +49,8 @@ pub(crate) async fn run(client: &Client, flags: &RestartFlags) -> Outcome {
     // So the leader changes once.
     nodes.sort_by_key(|node| node.role == "leader");
     let mut exit = Exit::Ok;
-    let mut may_differ = false;
+    let mut has_other_version = false;
+    let mut without_version = Vec::new();
     for Node { name, .. } in nodes {
         let before = get_node(client, &name).await?;
         if !before.alive || before.stopped {
@@ -67,16 +68,39 @@ pub(crate) async fn run(client: &Client, flags: &RestartFlags) -> Outcome {
         // Releases before 0.7.0 say their version only if they are the node that is asked.
         change.version = change.version.or(after.version);
         print_restarted(client, &change)?;
-        may_differ |= change.version.as_deref() != Some(VERSION);
+        match change.version {
+            Some(version) => has_other_version |= version != VERSION,
+            None => without_version.push(name),
+        }
     }
-    if may_differ && !client.json {
+    if !client.json && (has_other_version || !are_updated(client, &without_version).await) {
         output::print_notice(&format!(
-            "note: this command has version {VERSION}, but a node starts the program at its own path. With --service that is a copy, \
-             /usr/local/bin/understudy; to update it, run `sudo /path/to/new/understudy join --service` on its machine"
+            "note: this command has version {VERSION}, but a restarted node runs another. Each node starts the program at its own \
+             path. With --service that is a copy, /usr/local/bin/understudy; to update it, run \
+             `sudo /path/to/new/understudy join --service` on its machine"
         ));
     }
     warn_of_differences(client).await;
     Ok(exit)
+}
+
+/// Whether these nodes know the level of this program.
+async fn are_updated(client: &Client, names: &[String]) -> bool {
+    if names.is_empty() {
+        return true;
+    }
+    let deadline = Instant::now() + REPORT_TIMEOUT;
+    while Instant::now() < deadline {
+        if let Ok(Status { level, outdated, .. }) = client.get("/api/v1/status").await {
+            // No node counts as outdated while all are old.
+            let waits_for_others = !outdated.is_empty() && !names.iter().any(|name| outdated.contains(name));
+            if level >= protocol::LEVEL || waits_for_others {
+                return true;
+            }
+        }
+        sleep(POLL_PAUSE).await;
+    }
+    false
 }
 
 /// Names the settings that now differ between nodes. The restart has succeeded whether or not they can be compared.
