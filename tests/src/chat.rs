@@ -53,6 +53,7 @@ type Addresses = Arc<Mutex<BTreeMap<String, Address>>>;
 #[derive(Debug)]
 pub struct Chats {
     port: u16,
+    socket: std::net::TcpListener,
     addresses: Addresses,
     task: JoinHandle<()>,
 }
@@ -61,10 +62,23 @@ impl Chats {
     /// Listens on a free port.
     pub async fn start() -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        Self::serve(listener.into_std().expect("a socket"))
+    }
+
+    /// Starts anew on the same port. Calls on earlier connections are not recorded, even if they are still unread.
+    pub async fn restart(mut self) -> Self {
+        self.task.abort();
+        let _ = (&mut self.task).await;
+        while self.socket.accept().is_ok() {}
+        Self::serve(self.socket.try_clone().expect("a socket"))
+    }
+
+    fn serve(socket: std::net::TcpListener) -> Self {
+        let listener = socket.try_clone().and_then(tokio::net::TcpListener::from_std).expect("a listener");
         let (port, addresses) = (listener.local_addr().expect("an address").port(), Addresses::default());
         let app = Router::new().fallback(answer).with_state(Arc::clone(&addresses));
         let task = tokio::spawn(async move { axum::serve(listener, app).await.expect("it serves") });
-        Self { port, addresses, task }
+        Self { port, socket, addresses, task }
     }
 
     /// The address with this path.

@@ -155,6 +155,7 @@ async fn an_address_that_is_gone_loses_its_calls_and_one_behind_a_restarting_pro
     owed_calls_are(&cluster, 60).await;
     // After the restart all calls are owed at once, and none is under way.
     cluster.kill(1);
+    let chats = chats.restart().await;
     cases.into_iter().for_each(|(path, behaviour)| chats.set(path, behaviour));
     cluster.restart(1);
     owed_calls_are(&cluster, 20).await;
