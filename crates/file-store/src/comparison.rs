@@ -23,6 +23,8 @@ pub(crate) struct ComparisonState {
     short_files: AtomicU64,
     /// Held while room is made.
     eviction: tokio::sync::Mutex<()>,
+    /// Held while a cleaning finds out which files are due.
+    cleaning: tokio::sync::Mutex<()>,
 }
 
 impl ComparisonState {
@@ -122,6 +124,10 @@ impl FileStore {
 
     /// Places a file, and deletes the own copy if it is one too many and the rules allow it. Returns false if copies are lacking.
     async fn complete_copies(&self, sum: FileSum, needs_room: bool) -> bool {
+        // Placing a file counts as a use on the other nodes, which would undo their cleaning.
+        if self.is_deleted_or_due(sum).await {
+            return true;
+        }
         let evidence = Evidence::Surplus { since_ms: self.0.folder.now_ms() };
         let Ok(placed) = self.place_from(sum, None, Purpose::Accepted, Holders::Ranked, &|_| ()).await else {
             return false;
@@ -132,13 +138,20 @@ impl FileStore {
         true
     }
 
-    /// Deletes old parts, and copies that this node has only as a cache, least recently used first, until so many bytes are gone.
+    async fn is_deleted_or_due(&self, sum: FileSum) -> bool {
+        let _cleaning = self.0.comparison.cleaning.lock().await;
+        let is_due = self.0.comparison.due.lock().contains_key(&sum);
+        is_due || self.0.folder.holdings.lock().size(sum).is_none()
+    }
+
+    /// Deletes old parts, due files, and copies that this node has only as a cache, least recently used first, until so many bytes are gone.
     pub(crate) async fn make_room(&self, bytes: u64) {
         // The copy of a file that goes may need room on a node that is making room itself, and asks this one.
         let Ok(_only_one) = self.0.comparison.eviction.try_lock() else { return };
         let folder = &self.0.folder;
         let goal_bytes = folder.used_bytes().saturating_sub(bytes);
         self.with_folder(|folder| folder.delete_parts(folder.settings.times.promise_ms())).await;
+        self.delete_due().await;
         let Some(nodes) = self.0.cluster.nodes().await else { return };
         let mut cached: Vec<(u64, FileSum)> = {
             let (holdings, now_ms) = (folder.holdings.lock(), folder.now_ms());
@@ -163,6 +176,7 @@ impl FileStore {
     /// # Errors
     /// It is not known which files are named.
     pub async fn clean(&self) -> Result<(), &'static str> {
+        let _cleaning = self.0.comparison.cleaning.lock().await;
         self.with_folder(|folder| folder.delete_parts(folder.settings.times.promise_ms())).await;
         let all =
             self.0.folder.holdings.lock().files().map(|(sum, bytes, used)| (sum, (bytes, used))).collect();
@@ -201,6 +215,9 @@ impl FileStore {
         Some(())
     }
 }
+
+#[cfg(test)]
+mod cleaning_tests;
 
 #[cfg(test)]
 mod tests {

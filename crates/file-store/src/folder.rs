@@ -14,13 +14,13 @@ use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
-use std::time::Instant;
 
 use file_policy::{DiskState, Evidence, Holdings, Purpose, Room};
 use parking_lot::Mutex;
 use protocol::FileSum;
 use protocol::submit::modules::INPUT_PREFIX;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 use crate::limits::FILES;
 use crate::store::StoreSettings;

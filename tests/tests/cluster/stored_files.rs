@@ -325,6 +325,8 @@ async fn without_room_an_upload_is_refused_and_a_result_waits_for_a_cleaning() {
         "the stored files of 1 job that finished before",
     )
     .await;
+    // An eviction that is under way when the cleaning begins can still save the file (decision 19).
+    eventually("no cached copy is left", async || (holders(&cluster, &old).len() == 2).then_some(())).await;
     succeeds(&cluster, "understudy disk clean --before 0s --files-only --yes").await;
     let ended = cluster.client(1).ended(job.trim()).await;
     assert_eq!((&ended["state"], &ended["attempts"][1]), (&json!("succeeded"), &json!(null)), "{ended}");
