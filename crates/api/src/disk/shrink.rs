@@ -49,14 +49,15 @@ async fn serve(context: ApiContext) {
 
 async fn shrink(context: &ApiContext) -> Result<(), String> {
     let history = context.node.handle.history.now().ok_or("the node is stopped")?;
-    let environments = context.node.handle.environments.lock().clone();
-    if let Some(environments) = environments {
-        environments.remove_unused().await;
-    }
+    // Files come first: a node that cleans them later than the others can undo their cleaning (decision 19).
     let cleaned = match context.node.handle.files.now() {
         Some(store) => store.clean().await,
         None => Ok(()),
     };
+    let environments = context.node.handle.environments.lock().clone();
+    if let Some(environments) = environments {
+        environments.remove_unused().await;
+    }
     if context.node.handle.routing.forwards()
         && context.view().await.is_ok_and(|view| view.ledger.applied() == 0)
     {
