@@ -40,6 +40,18 @@ async fn another_leads(backend: &Backend, killed: usize) -> usize {
     .await
 }
 
+/// Returns the id that node `k` has accepted. On a busy machine, even a healthy cluster can miss the time limit for a verdict.
+async fn submit_until_accepted(backend: &Backend, k: usize, prefix: &str) -> String {
+    let mut tries = 0;
+    eventually("a new job is accepted", async || {
+        tries += 1;
+        let id = format!("{prefix}-{tries}");
+        let verdict = FrontEnd::eval(&backend.clients(k), &id, &HEADERS);
+        verdict.rejected.is_none().then_some(id)
+    })
+    .await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn fifty_running_jobs_end_once_each_when_the_leader_is_killed() {
     let mut backend = Backend::start(3).await;
@@ -77,8 +89,12 @@ async fn fifty_running_jobs_end_once_each_when_the_leader_is_killed() {
 async fn what_was_accepted_ends_and_what_was_rejected_is_withdrawn_when_the_leader_is_killed_between() {
     let mut backend = Backend::start(3).await;
     let (leader, others) = backend.leader_and_others().await;
-    let workers = start_workers(&backend, &others, 6, Some(20)).await;
+    let workers = start_workers(&backend, &others, 6, None).await;
     let mut accepted = Vec::new();
+    // These occupy all workers. A free one could run a rejected evaluation before it is withdrawn (decision 14).
+    for number in 0..10 {
+        accepted.push(submit_until_accepted(&backend, others[number % 2], &format!("early{number}")).await);
+    }
     let mut rejected = Vec::new();
     let calls: Vec<_> = ids(200)
         .into_iter()
@@ -104,14 +120,18 @@ async fn what_was_accepted_ends_and_what_was_rejected_is_withdrawn_when_the_lead
     println!("{} accepted, {} rejected, the last read after {slowest:?}", accepted.len(), rejected.len());
     println!("reasons: {:?}", rejected.iter().map(|(_, why)| why).collect::<BTreeSet<_>>());
     another_leads(&backend, leader).await;
-    // Submitted last, so it ends after all jobs that were accepted before.
-    eventually("a new job is accepted", async || {
-        static TRIES: std::sync::atomic::AtomicUsize = std::sync::atomic::AtomicUsize::new(0);
-        let id = format!("last{}", TRIES.fetch_add(1, std::sync::atomic::Ordering::Relaxed));
-        let verdict = FrontEnd::eval(&backend.clients(others[0]), &id, &HEADERS);
-        verdict.rejected.is_none().then_some(id)
-    })
-    .await;
+    // Submitted last, so all earlier requests of the node are decided.
+    for k in &others {
+        accepted.push(submit_until_accepted(&backend, *k, &format!("last{k}")).await);
+    }
+    for (id, _) in &rejected {
+        eventually(&format!("{id} is withdrawn"), async || {
+            let jobs = backend.jobs(others[0], id).await;
+            jobs.iter().all(|job| job["state"] == "cancelled").then_some(())
+        })
+        .await;
+    }
+    workers.finish_all();
     for id in &accepted {
         assert_eq!(backend.notifier.wait_for_callback(id).await, OK, "{id} was accepted");
         let job = backend.ended(others[0], id).await;
@@ -120,13 +140,10 @@ async fn what_was_accepted_ends_and_what_was_rejected_is_withdrawn_when_the_lead
     backend.counts(others[0], "queued-jobs", 0).await;
     backend.counts(others[0], "jobs-in-progress", 0).await;
     for (id, why) in &rejected {
-        // The old leader may have started it, and died before its answer arrived (decision 14).
-        let was_under_way = ids(101).contains(id);
-        assert!(was_under_way || workers.assigned(id).is_empty(), "{id} was rejected with {why:?} and ran");
+        assert!(workers.assigned(id).is_empty(), "{id} was rejected with {why:?} and ran");
         let callbacks = backend.notifier.callbacks(id);
         assert!(callbacks.is_empty(), "{id} was rejected and the notifier told of an end");
     }
-    assert!(!accepted.is_empty(), "some were asked while the leader lived");
 }
 
 #[tokio::test(flavor = "multi_thread")]
