@@ -32,6 +32,11 @@ dpkg --install /given/*.deb
 understudy init --service
 [ "$(understudy run echo hello)" = hello ]
 
+# After `systemctl edit --full`, the unit that is offered still starts the program of the package.
+sed 's/^TimeoutStopSec=.*/TimeoutStopSec=99/' /lib/systemd/system/understudy.service >/etc/systemd/system/understudy.service
+understudy join --service
+cmp /etc/systemd/system/understudy.service.new /lib/systemd/system/understudy.service
+
 # The package over a service that runs a copy.
 dpkg --purge understudy
 rm -r /etc/understudy

@@ -64,7 +64,7 @@ pub(super) fn refresh(node: &str) -> Result<Option<PathBuf>, Failure> {
         replace(LOCAL, &program, 0o755)?;
         print_notice(&format!("installed version {VERSION} as {LOCAL}"));
     }
-    refresh_unit(node)?;
+    refresh_unit(node, installed)?;
     Ok(Some(installed.into()))
 }
 
@@ -103,7 +103,7 @@ fn version_numbers(version: &str) -> Option<[u32; 3]> {
     Some([numbers.next()?, numbers.next()?, numbers.next()?])
 }
 
-fn refresh_unit(node: &str) -> Result<(), Failure> {
+fn refresh_unit(node: &str, program: &str) -> Result<(), Failure> {
     // Without this file, the service has the unit of the package.
     let Ok(found) = fs::read(LOCAL_UNIT) else { return Ok(()) };
     let unit = local_unit();
@@ -112,7 +112,8 @@ fn refresh_unit(node: &str) -> Result<(), Failure> {
     }
     if is_edited(&found) {
         let beside = format!("{LOCAL_UNIT}.new");
-        replace(&beside, unit.as_bytes(), 0o644)?;
+        // An edited copy of the package's unit starts the package's program.
+        replace(&beside, UNIT.replace(PACKAGED, program).as_bytes(), 0o644)?;
         print_notice(&format!(
             "warning: {LOCAL_UNIT} was edited, so it is left alone; compare it with this version's unit, {beside}. \
              Changes need `systemctl daemon-reload`, a drain and `systemctl restart understudy`"
