@@ -365,6 +365,15 @@ impl Ledger {
         }
     }
 
+    /// The recorded answers to a gateway in this run, with the numbers of their requests. The newest comes first.
+    pub(crate) fn newest_answers(
+        &self,
+        gateway: NodeId,
+        boot: Boot,
+    ) -> impl Iterator<Item = (&u64, &Answer)> {
+        self.gateways.newest_answers(gateway, boot)
+    }
+
     /// Running digest of all entries and facts. Nodes that applied the same log have the same digest.
     #[must_use]
     pub fn digest(&self) -> u64 {

@@ -28,6 +28,8 @@ pub const PIECE_BYTES: usize = 256 * 1024;
 pub const PIECE_ITEMS: usize = 4_096;
 /// First pause of a job that has lost its worker more than once. Doubles with each further loss.
 pub const LOST_PAUSE_MS: u64 = 1_000;
+/// Most answers that the leader repeats for each report at the start of a session. For an older one, the gateway repeats its request.
+pub const REPEATED_ANSWERS: usize = 512;
 /// Waiting for this long counts as much as one priority level.
 pub const AGEING_MS: u64 = 30_000;
 /// With `runs_jobs = auto`, the leader takes a program that no other node has had room for during this time.

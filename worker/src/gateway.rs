@@ -201,11 +201,12 @@ impl Gateway {
         self.last_report = report;
     }
 
-    /// Notes that the leader has these requests.
+    /// Notes that the leader has these requests, perhaps from an earlier session.
     pub fn on_pending(&mut self, numbers: &[u64]) {
         for number in numbers {
             if let Some(open) = self.open.get_mut(number) {
                 open.resend = Resend::SENT;
+                self.window.mark_sent(*number);
             }
         }
     }

@@ -11,6 +11,7 @@ use protocol::{AttemptRef, Dispatch, Job, JobSpec, Mutant, NodeId, ToNode, Worke
 use crate::leader::feasibility::nodes_without_command;
 use crate::leader::{Master, RequestOrigin};
 use crate::ledger::Ledger;
+use crate::limits::REPEATED_ANSWERS;
 
 impl Master {
     /// Sends a committed attempt to its worker, as soon as the window has room for it.
@@ -92,7 +93,14 @@ impl Master {
     /// Tells a node what it need not repeat, and whether there is a reason to wait. The answer to its report follows.
     pub(crate) fn send_pending(&mut self, ledger: &Ledger, to: NodeId, report: &WorkerReport) {
         let Some(peer) = self.peers.get(&to).filter(|_| ledger.level() >= flow::LEVEL) else { return };
-        let origin = |number| RequestOrigin { gateway: to, boot: peer.boot, number };
+        let boot = peer.boot;
+        let origin = |number| RequestOrigin { gateway: to, boot, number };
+        if report.last_answer == 0 {
+            // An answer may have been lost with the previous session. The node would send its large request once more to get it.
+            for (number, answer) in ledger.newest_answers(to, boot).take(REPEATED_ANSWERS) {
+                self.answer(origin(*number), answer.clone());
+            }
+        }
         let requests: Vec<u64> =
             self.submits.range(origin(0)..=origin(u64::MAX)).map(|of| of.number).collect();
         let mut results = report.unsettled.clone();

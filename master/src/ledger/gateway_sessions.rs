@@ -83,6 +83,17 @@ impl GatewaySessions {
         self.sessions.get(&gateway).filter(|session| session.boot == boot)?.last_answered()
     }
 
+    /// The recorded answers of a gateway in this run, from the highest number down.
+    pub(crate) fn newest_answers(
+        &self,
+        gateway: NodeId,
+        boot: Boot,
+    ) -> impl Iterator<Item = (&u64, &Answer)> {
+        let session = self.sessions.get(&gateway).filter(|session| session.boot == boot);
+        let chunks = session.into_iter().flat_map(|session| session.chunks.values());
+        chunks.flat_map(|chunk| chunk.iter()).rev()
+    }
+
     /// Every gateway with its id, run, floor and recorded answers.
     pub(crate) fn sessions(
         &self,

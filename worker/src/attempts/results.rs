@@ -85,6 +85,7 @@ impl Worker {
         for attempt in attempts {
             if let Some(result) = self.unsettled.get_mut(attempt) {
                 result.resend = Resend::SENT;
+                self.window.mark_sent(*attempt);
             }
         }
     }

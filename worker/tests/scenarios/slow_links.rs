@@ -38,6 +38,40 @@ fn a_large_result_is_repeated_only_if_the_leader_answers_a_later_report_without_
 }
 
 #[test]
+fn a_new_session_repeats_a_large_result_unless_the_leader_names_it_as_pending() {
+    let (mut worker, only) = (worker(1), attempt(1, 1));
+    worker.on_message(answered(1, &[]));
+    worker.on_message(dispatch(only));
+    worker.on_end(only, large_output());
+    assert_eq!(results(&worker.drain()), [only]);
+    worker.on_session(true);
+    worker.on_message(ToNode::Pending { requests: Vec::new(), results: vec![only] });
+    worker.on_message(answered(1, &[only]));
+    assert_eq!(results(&worker.drain()), []);
+    worker.on_session(true);
+    worker.on_message(answered(1, &[only]));
+    assert_eq!(results(&worker.drain()), [only]);
+}
+
+#[test]
+fn a_large_request_that_was_pending_in_a_new_session_is_repeated_if_its_answer_is_lost() {
+    let mut gateway = Gateway::new();
+    gateway.set_leader(Some(NodeId(1)));
+    gateway.forward(1, large_request(1)).unwrap();
+    gateway.on_report_answered(1);
+    assert_eq!(sent(&gateway.drain()), [(1, 1)]);
+    gateway.set_leader(Some(NodeId(1)));
+    gateway.on_report_sent(1);
+    gateway.on_pending(&[1]);
+    gateway.on_report_answered(1);
+    gateway.tick(RESEND_MS);
+    assert_eq!(sent(&gateway.drain()), []);
+    gateway.on_report_sent(2);
+    gateway.on_report_answered(2);
+    assert_eq!(sent(&gateway.drain()), [(1, 1)]);
+}
+
+#[test]
 fn a_result_that_waits_for_the_link_keeps_its_slot() {
     let mut worker = worker(1);
     worker.on_message(answered(1, &[]));

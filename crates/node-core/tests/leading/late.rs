@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use master::MasterSettings;
 use node_core::{AnswerTimeouts, CoreSettings, Input, NodeCore, Output};
-use protocol::{Answer, Boot, JobId, Member, NodeId, Offer, Request, submit};
+use protocol::{Answer, Boot, JobId, Member, NodeId, Offer, Request, ToMaster, submit};
 use worker::RequestOutcome;
 
 const TICK_MS: u64 = 50;
@@ -44,10 +44,14 @@ pub(crate) fn settings(id: u64) -> CoreSettings {
 }
 
 /// Three nodes with immediate delivery of messages, unless a node is cut off.
-struct Cluster {
+pub(crate) struct Cluster {
     cores: BTreeMap<NodeId, NodeCore>,
     /// Nodes that receive no messages from peers.
-    isolated: BTreeSet<NodeId>,
+    pub(crate) isolated: BTreeSet<NodeId>,
+    /// Nodes that receive no messages on the broker link.
+    pub(crate) deaf: BTreeSet<NodeId>,
+    /// The number of requests that have travelled to the leader, repeated ones too.
+    pub(crate) forwards: usize,
     /// Nodes whose disk accepts writes but never completes them.
     slow: BTreeSet<NodeId>,
     outcomes: BTreeMap<(NodeId, u64), RequestOutcome>,
@@ -59,7 +63,7 @@ struct Cluster {
 
 impl Cluster {
     /// All three vote; the first one leads.
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let cores = (1..=3).map(|id| {
             let core = NodeCore::open(settings(id), None, Vec::new()).expect("an empty log is a good one");
             (NodeId(id), core)
@@ -67,6 +71,8 @@ impl Cluster {
         let mut cluster = Self {
             cores: cores.collect(),
             isolated: BTreeSet::new(),
+            deaf: BTreeSet::new(),
+            forwards: 0,
             slow: BTreeSet::new(),
             outcomes: BTreeMap::new(),
             leader_messages: Vec::new(),
@@ -82,15 +88,15 @@ impl Cluster {
         cluster
     }
 
-    fn core(&self, id: u64) -> &NodeCore {
+    pub(crate) fn core(&self, id: u64) -> &NodeCore {
         &self.cores[&NodeId(id)]
     }
 
-    fn handle(&mut self, id: u64, input: Input) {
+    pub(crate) fn handle(&mut self, id: u64, input: Input) {
         self.cores.get_mut(&NodeId(id)).expect("one of three").handle(input, 0);
     }
 
-    fn request(&mut self, node: u64, request_id: u64, request: Request) {
+    pub(crate) fn request(&mut self, node: u64, request_id: u64, request: Request) {
         self.handle(node, Input::Request { request_id, request });
     }
 
@@ -100,12 +106,12 @@ impl Cluster {
         self.request(node, request_id, Request::Submit { job, spec, key: None, fingerprint: [0; 32] });
     }
 
-    fn outcome(&self, node: u64, request_id: u64) -> Option<&RequestOutcome> {
+    pub(crate) fn outcome(&self, node: u64, request_id: u64) -> Option<&RequestOutcome> {
         self.outcomes.get(&(NodeId(node), request_id))
     }
 
     /// Delivers messages until none is left.
-    fn deliver_all(&mut self) {
+    pub(crate) fn deliver_all(&mut self) {
         let mut waiting: VecDeque<NodeId> = self.cores.keys().copied().collect();
         while let Some(id) = waiting.pop_front() {
             let outputs = self.cores.get_mut(&id).expect("one of three").process(0);
@@ -115,9 +121,11 @@ impl Cluster {
                     Output::Write(_) if self.slow.contains(&id) => continue,
                     Output::Write(write) => (id, Input::Synced(write.number)),
                     Output::ToMaster(envelope) => {
+                        self.forwards += usize::from(matches!(envelope.body, ToMaster::Forward(_)));
                         let leader = self.cores.iter().find(|(_, core)| core.is_master()).map(|(id, _)| *id);
                         (leader.unwrap_or(id), Input::ToMaster(envelope))
                     }
+                    Output::ToNode { to, .. } if self.deaf.contains(&to) => continue,
                     Output::ToNode { to, envelope } => {
                         self.leader_messages.push(id);
                         (to, Input::ToNode(envelope))
@@ -146,7 +154,7 @@ impl Cluster {
         self.deliver_all();
     }
 
-    fn run_until(&mut self, condition: impl Fn(&Self) -> bool) {
+    pub(crate) fn run_until(&mut self, condition: impl Fn(&Self) -> bool) {
         for _ in 0..1_000 {
             if condition(self) {
                 return;

@@ -83,6 +83,14 @@ impl<Key: Copy + Ord> SendWindow<Key> {
         Some(key)
     }
 
+    /// Counts a waiting message as sent, because the receiver has it from an earlier session.
+    pub fn mark_sent(&mut self, key: Key) {
+        let Some(entry) = self.messages.get(&key) else { return };
+        if self.waiting.remove(&entry.turn).is_some() {
+            self.sent_bytes += entry.bytes;
+        }
+    }
+
     /// Whether a message waits for room.
     pub fn is_waiting(&self, key: Key) -> bool {
         self.messages.get(&key).is_some_and(|entry| self.waiting.contains_key(&entry.turn))
@@ -161,6 +169,19 @@ mod tests {
         assert_eq!(window.next_admitted(), None);
         window.remove(9);
         assert_eq!([(); 3].map(|()| window.next_admitted()), [Some(7), Some(3), None]);
+    }
+
+    #[test]
+    fn a_message_that_the_receiver_has_already_takes_its_room_once_and_is_not_admitted() {
+        let mut window = SendWindow::default();
+        assert!(!window.admit(1, WINDOW_BYTES));
+        assert!(!window.admit(2, LARGE_BYTES));
+        window.mark_sent(1);
+        window.mark_sent(1);
+        window.open();
+        assert_eq!(window.next_admitted(), None);
+        window.remove(1);
+        assert_eq!(window.next_admitted(), Some(2));
     }
 
     #[test]
