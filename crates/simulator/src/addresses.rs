@@ -135,9 +135,14 @@ impl World<'_> {
 
     /// A clone with a set address has been started several times. It calls all nodes, and announces itself at one of them.
     fn start_clone_beside(&mut self, host: usize) {
+        let original = self.nodes[host].member();
+        // Before a node is admitted, the leader cannot tell it from its clone.
+        let mut running_nodes = self.nodes.iter().filter_map(|node| node.running.as_ref());
+        if !running_nodes.any(|running| running.core.ledger().member(original.id).is_some()) {
+            return;
+        }
         self.counts.fault(Fault::Clone);
         self.log(|| format!("a clone of n{} starts beside it", host + 1));
-        let original = self.nodes[host].member();
         let clone = Member { boot: Boot(original.boot.0 + self.rng.between(1, 5)), ..original.clone() };
         let elsewhere = Member { link: "clone:9991".to_owned(), ..clone.clone() };
         for running in self.nodes.iter().filter_map(|node| node.running.as_ref()) {
