@@ -12,5 +12,6 @@ pub(crate) mod recent;
 pub(crate) mod resources;
 pub(crate) mod restart;
 pub(crate) mod skipped;
+pub(crate) mod status;
 pub(crate) mod transfer;
 pub(crate) mod usage;

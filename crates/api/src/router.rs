@@ -12,7 +12,7 @@ use node_services::admission::workdir::survey;
 
 use crate::batches::retry::retry as retry_batch;
 use crate::batches::summary::summary as summary_of_batch;
-use crate::cluster::{digest, health, membership, nodes, transfer};
+use crate::cluster::{digest, health, membership, nodes, status, transfer};
 use crate::context::ApiContext;
 use crate::disk::DiskRequest;
 use crate::http::call::Call;
@@ -113,7 +113,7 @@ fn handler(operation: Operation) -> Option<Handler> {
         GetCaller => |_, call, _| owners::identity(call).boxed(),
         ListPeople | AddToken | RemovePerson | ListSecrets | SetSecret | RemoveSecret => PEOPLE,
         CreateInvitation | ListInvitations | WithdrawInvitation => PEOPLE,
-        GetStatus => |context, call, _| nodes::status(context, call).boxed(),
+        GetStatus => |context, call, _| status::get(context, call).boxed(),
         ListNodes => |context, _, _| nodes::list(context).boxed(),
         ListLosses => |context, _, _| crate::cluster::losses::list(context).boxed(),
         GetNode => |context, call, _| nodes::one(context, call).boxed(),
