@@ -222,6 +222,9 @@ objects! {
         /// The version of `program`.
         #[serde(skip_serializing_if = "is_default")]
         pub version: Option<String>,
+        /// The schedules that are bound to a forgotten node, and to no other member.
+        #[serde(skip_serializing_if = "is_default")]
+        pub warnings: Vec<crate::Warning>,
     }
 
     /// The digest of a node's ledger. It is equal on all nodes at the same index.
@@ -259,6 +262,19 @@ const ELECTION_MS: u64 = 10_000;
 #[must_use]
 pub fn is_electing(leaderless_ms: u64, (alive, all): (usize, usize)) -> bool {
     (1..ELECTION_MS).contains(&leaderless_ms) && alive > all / 2
+}
+
+/// The nodes to which the job of a schedule is bound, by name or by its folder. Empty if it is not bound.
+/// It needs no reports, so it also names nodes that are down or forgotten.
+#[must_use]
+pub fn bound_nodes(job: &protocol::JobExtensions) -> Vec<String> {
+    let mut names = job.nodes.clone();
+    if let Some(id) = job.workdir_id.as_ref().filter(|id| !id.is_by_path) {
+        names = id.holders.iter().map(|holder| holder.node.clone()).collect();
+        names.retain(|name| job.nodes.is_empty() || job.nodes.contains(name));
+    }
+    names.retain(|name| !job.exclude_nodes.contains(name));
+    names
 }
 
 impl Node {

@@ -16,6 +16,7 @@ use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::Reply;
 use crate::http::{peers, response};
+use crate::schedules::runnable;
 
 pub(crate) fn leaders(view: &NodeView) -> Vec<Leader> {
     let shown = |LeaderTerm { name, term, since_ms, silent_ms, .. }: &LeaderTerm| Leader {
@@ -95,11 +96,13 @@ pub(crate) fn why(context: &ApiContext, job: &Job, view: &NodeView) -> Placement
 
 /// `DELETE /nodes/{name}`: removes a node that has left from the members.
 pub(crate) async fn forget(context: ApiContext, call: Call) -> Reply {
-    let node = id_of(&context, &context.view().await?, call.node(call.name()))?;
+    let view = context.view().await?;
+    let node = id_of(&context, &view, call.node(call.name()))?;
     context.request(protocol::Request::Forget { node }).await?;
     Ok(response::json(&NodeChange {
         node: call.name().into(),
         forgotten: Some(true),
+        warnings: runnable::stranded_without(&view.ledger, node),
         ..NodeChange::default()
     }))
 }

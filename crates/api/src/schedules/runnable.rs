@@ -31,6 +31,8 @@ const LEVEL: u16 = 3;
 const ASKED_NODES: usize = 32;
 /// Longest wait for their answers. After it there is no warning.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Most schedules that the removal of a node names.
+const NAMED_SCHEDULES: usize = 100;
 /// Limits the threads that a hanging network file system can block.
 static LOOKUPS: Semaphore = Semaphore::const_new(4);
 
@@ -110,6 +112,36 @@ pub(super) async fn warning(context: &ApiContext, view: &NodeView, spec: &JobSpe
     };
     let lacks_folder = matches!(found, Found::NotShared | Found::NoFolder);
     Some(Warning::unsatisfiable(if lacks_folder { WhyCode::NoFolder } else { WhyCode::Unsatisfiable }, text))
+}
+
+/// Warns of the schedules that are bound to this member and to no other one.
+pub(crate) fn stranded_without(ledger: &master::Ledger, node: NodeId) -> Vec<Warning> {
+    let Some(member) = ledger.member(node) else { return Vec::new() };
+    let node = &member.name;
+    let is_stranded = |job: &JobSpec| {
+        let bound = api_types::bound_nodes(&job.extensions);
+        bound.contains(node) && bound.iter().all(|name| name == node || ledger.member_named(name).is_none())
+    };
+    let mut texts = Vec::new();
+    for schedule in ledger.schedules() {
+        let Some(job) = schedule.spec.jobs().iter().find(|job| is_stranded(job)) else { continue };
+        let name = text::quoted(&schedule.spec.name);
+        let remedy = match &job.extensions.step {
+            Some(step) => {
+                format!("give its step {} other `nodes` and run `understudy pipeline apply FILE`", step.name)
+            }
+            None => format!("move it with `understudy schedule edit {name} --node NODE`"),
+        };
+        texts.push(format!(
+            "schedule {name} is bound to {node} and to no other node of the cluster; \
+             {remedy}, or end it with `understudy schedule remove {name}`"
+        ));
+    }
+    if texts.len() > NAMED_SCHEDULES {
+        let more = texts.split_off(NAMED_SCHEDULES).len();
+        texts.push(format!("further schedules that are bound to {node}: {more}"));
+    }
+    texts.into_iter().map(|text| Warning::unsatisfiable(WhyCode::Unsatisfiable, text)).collect()
 }
 
 /// The program of a typed command. `None` for a script, and if the job brings the program or has an image, packages or a `PATH` of its own.

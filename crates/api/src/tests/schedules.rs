@@ -1,6 +1,7 @@
 //! Schedules over HTTP, from their definition to their jobs.
 
 use axum::http::StatusCode;
+use protocol::workdir_id::{FileSystem, Holder, SeenFolder, WorkdirId};
 use protocol::{Command, FailureReason, Fire, Outcome};
 use serde_json::{Value, json};
 
@@ -176,5 +177,41 @@ async fn a_pause_ends_at_a_time_in_the_zone_of_the_schedule() {
     for until in ["", "soon", "today", "2020-01-01"] {
         let refused = call(&app, &format!("POST /api/v1/schedules/a/pause?until={until}"), &[], "").await;
         assert_eq!(refused.problem(), (422, "invalid".into()), "{until}");
+    }
+}
+
+#[tokio::test]
+async fn forgetting_a_node_names_the_schedules_that_have_no_other() {
+    let (app, node) = start();
+    let folder =
+        SeenFolder { machine: "m".into(), file_system: FileSystem::Local, inode: 1, kernel_stamp: 1 };
+    let mut id = WorkdirId::new("/nowhere", "db".into(), folder);
+    id.holders.push(Holder { node: "n2".into(), is_local: true });
+    let steps =
+        json!([{"name": "free", "class": "echo"}, {"name": "dump", "class": "echo", "nodes": ["n2"]}]);
+    for mut schedule in [
+        json!({"name": "free", "job": {"class": "echo"}}),
+        json!({"name": "both", "job": {"class": "echo", "nodes": ["n1", "n2"]}}),
+        json!({"name": "other", "job": {"class": "echo", "nodes": ["gone"]}}),
+        json!({"name": "folder", "job": {"class": "echo", "workdir": "/nowhere", "workdir_id": id.text()}}),
+        json!({"name": "night&day", "job": {"class": "echo", "nodes": ["gone", "n2"]}}),
+        json!({"name": "steps", "pipeline": {"steps": steps}}),
+    ] {
+        schedule["cron"] = json!("@daily");
+        let made = call(&app, "POST /api/v1/schedules", &[JSON], schedule.to_string()).await;
+        assert_eq!(made.status, StatusCode::CREATED, "{}", made.text());
+    }
+    // A new leader has no report of a dead node.
+    node.change_other(|other| {
+        other.alive = false;
+        other.offer = protocol::Offer::default();
+    });
+    let answer = call(&app, "DELETE /api/v1/nodes/n2", &[], "").await.json();
+    let warnings = answer["warnings"].as_array().unwrap();
+    let remedies = ["edit folder --node NODE", "edit 'night&day' --node NODE", "its step dump"];
+    assert_eq!(warnings.len(), remedies.len(), "{answer}");
+    for (warning, remedy) in warnings.iter().zip(remedies) {
+        assert_eq!(warning["code"], "unsatisfiable");
+        assert!(warning["text"].as_str().unwrap().contains(remedy), "{warning}");
     }
 }

@@ -112,10 +112,11 @@ pub(crate) async fn change(
 /// Runs `forget NODE`.
 pub(crate) async fn forget(client: &Client, node: &str) -> Outcome {
     // A node counts as lost some seconds after it was last heard, or after a new leader began.
-    let answer =
+    let answer: Answer<NodeChange> =
         client.api.json(ApiRequest::delete(&node_path(node)).with_patience(client::PATIENCE)).await?;
-    client
-        .print(&answer, |_: &NodeChange| output::line(&format!("{} is removed from the cluster", safe(node))))
+    client.print(&answer, |_| output::line(&format!("{} is removed from the cluster", safe(node))))?;
+    crate::warnings::print(&answer.warnings);
+    Ok(Exit::Ok)
 }
 
 pub fn node_path(node: &str) -> String {
