@@ -1,6 +1,7 @@
 //! Pages of schedules: how their last runs ended, what runs next, and the buttons and forms for them.
 
 mod definition;
+mod placement;
 mod preview;
 mod runs;
 
@@ -48,6 +49,8 @@ struct FormPart {
     preview: Preview,
     /// The form then has only the times.
     is_pipeline: bool,
+    /// Where the stored schedule runs. Empty for a new one.
+    places: Vec<String>,
 }
 
 #[derive(Template)]
@@ -104,7 +107,7 @@ impl SchedulesAddress {
 impl FormPart {
     async fn load(api: &Api, values: ScheduleForm, mut errors: FieldErrors) -> Self {
         let preview = Preview::load(api, &values.cron, &values.timezone, &mut errors).await;
-        Self { values, errors, preview, is_pipeline: false }
+        Self { values, errors, preview, ..Self::default() }
     }
 }
 
@@ -186,6 +189,7 @@ async fn show(api: &Api, schedule: Schedule, values: ScheduleForm, errors: Field
     );
     let now_ms = now_ms();
     let payload = schedule.job.as_ref().and_then(|job| job.get("payload")?.as_str());
+    let places = placement::sentences(&schedule, &frame.status.nodes);
     let page = SchedulePage {
         runs: schedule.recent.iter().flatten().map(|slot| RunRow::new(slot, &jobs.items, now_ms)).collect(),
         kept: definition::kept_fields(&schedule),
@@ -193,7 +197,7 @@ async fn show(api: &Api, schedule: Schedule, values: ScheduleForm, errors: Field
             .filter(|_| form.values.payload.is_none())
             .map(|payload| crate::screen::html(&text::cut(payload, definition::PAYLOAD_CHARS))),
         steps: definition::steps(&schedule),
-        form: FormPart { is_pipeline: schedule.pipeline.is_some(), ..form },
+        form: FormPart { is_pipeline: schedule.pipeline.is_some(), places, ..form },
         row: ScheduleRow::new(schedule, &[], now_ms),
         frame,
     };

@@ -101,6 +101,24 @@ class Schedules(BrowserTest):
         after = self.api("/schedules/edited")
         self.assertEqual((after["job"], after["paused"]), (before, True))
 
+    def test_nodes_are_shown_and_chosen_without_a_script(self):
+        names = sorted(node["name"] for node in self.api("/nodes")["items"])[:2]
+        page = self.page(java_script_enabled=False)
+        page.goto(self.url + "/schedules#add")
+        page.locator("#add").get_by_label("Name").fill("placed")
+        page.get_by_label("When").fill("30 2 1 1 *")
+        page.get_by_label("Command or payload").fill("true")
+        for name in names:
+            page.get_by_role("checkbox", name=name).check()
+        page.get_by_role("button", name="Preview").click()
+        page.get_by_role("button", name="Add schedule").click()
+        expect(page.locator("#s-place")).to_have_text(f"Runs on {', '.join(names)}.")
+        page.get_by_role("button", name="Save").click()
+        self.assertEqual(self.api("/schedules/placed")["job"]["nodes"], names)
+        page.get_by_label("any node").check()
+        page.get_by_role("button", name="Save").click()
+        expect(page.locator("#s-place")).to_have_text("Runs on any node.")
+
     def test_the_last_runs_are_shown_and_the_counts_list_their_schedules(self):
         marker = tempfile.NamedTemporaryFile()
         self.made("import", **{"class": "sh", "payload": f"cat {marker.name}", "max_attempts": 1})

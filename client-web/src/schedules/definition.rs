@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_types::{BASH_FIRST_LINE, BASH_OPTIONS, ProblemKind, Schedule};
+use api_types::{BASH_FIRST_LINE, BASH_OPTIONS, Node, ProblemKind, Schedule, Status};
 use axum::http::StatusCode;
 use http_service::sentence;
 use protocol::item::{PathPart, VARIABLE};
@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::path_of;
+use super::placement::NodeChoice;
 use crate::api::Api;
 use crate::frame::PageError;
 use crate::{form, hidden_characters, text};
@@ -19,7 +20,7 @@ pub(super) const PAYLOAD_CHARS: usize = 6_000;
 /// The fields of the job that the form shows beside the payload.
 const JOB_FIELDS: [&str; 4] = ["class", "workdir", "timeout", "max_attempts"];
 /// The other names of inputs that have a place for an error.
-const INPUTS: [&str; 5] = ["name", "cron", "timezone", "payload", "until"];
+const INPUTS: [&str; 6] = ["name", "nodes", "cron", "timezone", "payload", "until"];
 
 /// The inputs of the form.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -39,6 +40,8 @@ pub(super) struct ScheduleForm {
     pub(super) workdir: String,
     pub(super) timeout: String,
     pub(super) max_attempts: String,
+    #[serde(flatten)]
+    pub(super) nodes: NodeChoice,
     /// The end of a pause.
     pub(super) until: String,
     /// The button that was pressed.
@@ -54,7 +57,7 @@ pub(super) struct FieldErrors {
 }
 
 impl FieldErrors {
-    fn of(input: &str, detail: &str) -> Self {
+    pub(super) fn of(input: &str, detail: &str) -> Self {
         let mut errors = Self { status: StatusCode::UNPROCESSABLE_ENTITY, ..Self::default() };
         errors.add(input, detail);
         errors
@@ -119,7 +122,7 @@ impl ScheduleForm {
     }
 
     pub(super) async fn create(&self, api: &Api) -> Result<Schedule, FieldErrors> {
-        let mut body = self.definition(&Self::default(), Map::new())?;
+        let mut body = self.definition(&Self::default(), &Map::new(), &[])?;
         body["name"] = json!(self.name.trim());
         let key = self.key.as_deref().and_then(form::key);
         let mut made = api.post("/api/v1/schedules", key, &body).await;
@@ -134,14 +137,23 @@ impl ScheduleForm {
     pub(super) async fn save(&self, api: &Api, stored: &Schedule) -> Result<(), FieldErrors> {
         let body = match &stored.pipeline {
             Some(pipeline) => self.with_times("pipeline", pipeline),
-            None => self.definition(&Self::of(stored), stored.job.clone().unwrap_or_default())?,
+            None => {
+                let status: Status = api.get("/api/v1/status").await?;
+                self.definition(&Self::of(stored), &stored.job.clone().unwrap_or_default(), &status.nodes)?
+            }
         };
         api.put::<Schedule>(&path_of(&stored.name), &body).await?;
         Ok(())
     }
 
-    /// The definition for the API, which checks the values. `job` is the stored one, and `shown` the form that was made of it.
-    fn definition(&self, shown: &Self, mut job: Map<String, Value>) -> Result<Value, FieldErrors> {
+    /// The definition for the API, which checks the values. `shown` is the form that was made of the stored job.
+    fn definition(
+        &self,
+        shown: &Self,
+        stored: &Map<String, Value>,
+        members: &[Node],
+    ) -> Result<Value, FieldErrors> {
+        let mut job = stored.clone();
         // Browsers send line ends as CR LF. Scripts need LF.
         let lines = |form: &Self| form.payload.as_ref().map(|text| text.replace("\r\n", "\n"));
         if let Some(payload) =
@@ -168,6 +180,7 @@ impl ScheduleForm {
         if self.class.trim().is_empty() {
             self.make_command(&mut job)?;
         }
+        self.nodes.apply(&mut job, stored, members)?;
         Ok(self.with_times("job", &job))
     }
 
@@ -238,7 +251,7 @@ pub(super) fn kept_fields(schedule: &Schedule) -> Vec<(String, String)> {
     let is_shown = |name: &str| match name {
         "payload" => has_payload,
         "args" => has_payload && typed_command(job).is_some(),
-        "file_metadata" => true,
+        "file_metadata" | "nodes" | "workdir_id" => true,
         name => JOB_FIELDS.contains(&name),
     };
     let told = |(name, value): (&String, &Value)| {
@@ -260,7 +273,6 @@ pub(super) fn kept_fields(schedule: &Schedule) -> Vec<(String, String)> {
 
 /// Name, command and dependencies of each step of a pipeline.
 pub(super) fn steps(schedule: &Schedule) -> Vec<[String; 3]> {
-    let steps = schedule.pipeline.iter().filter_map(|pipeline| pipeline.get("steps")?.as_array()).flatten();
     let row = |step: &Map<String, Value>| {
         let field = |name: &str| match step.get(name)? {
             Value::Array(items) => {
@@ -284,7 +296,12 @@ pub(super) fn steps(schedule: &Schedule) -> Vec<[String; 3]> {
         [field("name").unwrap_or_default(), command, waits.collect::<Vec<_>>().join("; ")]
             .map(|cell| text::excerpt(&cell))
     };
-    steps.filter_map(Value::as_object).map(row).collect()
+    step_fields(schedule).map(row).collect()
+}
+
+pub(super) fn step_fields(schedule: &Schedule) -> impl Iterator<Item = &Map<String, Value>> {
+    let steps = schedule.pipeline.iter().filter_map(|pipeline| pipeline.get("steps")?.as_array()).flatten();
+    steps.filter_map(Value::as_object)
 }
 
 #[cfg(test)]
@@ -298,7 +315,8 @@ mod tests {
     fn saved(schedule: &Schedule, edit: impl Fn(&mut ScheduleForm)) -> Value {
         let mut form = ScheduleForm::of(schedule);
         edit(&mut form);
-        form.definition(&ScheduleForm::of(schedule), schedule.job.clone().unwrap()).unwrap()["job"].take()
+        form.definition(&ScheduleForm::of(schedule), schedule.job.as_ref().unwrap(), &[]).unwrap()["job"]
+            .take()
     }
 
     #[test]
@@ -309,7 +327,7 @@ mod tests {
                 payload: Some(payload.into()),
                 ..ScheduleForm::default()
             };
-            form.definition(&ScheduleForm::default(), Map::new()).map(|mut made| made["job"].take())
+            form.definition(&ScheduleForm::default(), &Map::new(), &[]).map(|mut made| made["job"].take())
         };
         assert_eq!(
             job("", "a\r\nb").unwrap(),
