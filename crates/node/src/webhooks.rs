@@ -21,5 +21,6 @@ mod tests;
 
 pub use allow_list::AllowList;
 pub use client::{CallError, WebhookClient};
+pub use message::from_template;
 pub(crate) use queue::WebhookFeed;
 pub use refusal::AfterRefusal;

@@ -52,6 +52,16 @@ impl AllowList {
         Ok(list)
     }
 
+    /// Allows every host.
+    #[must_use]
+    pub fn everything() -> Self {
+        let all = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+        Self {
+            names: vec![NamePattern::Any],
+            networks: all.map(|address| Network { address, prefix: 0 }).into(),
+        }
+    }
+
     /// The entries, each in one spelling.
     pub(crate) fn entries(&self) -> BTreeSet<String> {
         let names = self.names.iter().map(|pattern| match pattern {
@@ -85,7 +95,8 @@ impl AllowList {
     }
 
     /// Whether a connection to this address of an allowed name may be opened.
-    pub(super) fn may_connect(&self, address: IpAddr) -> bool {
+    #[must_use]
+    pub fn may_connect(&self, address: IpAddr) -> bool {
         is_public(address) || self.names_network_of(address)
     }
 

@@ -27,6 +27,7 @@ use super::refusal::{self, AfterRefusal};
 use super::{message, signature};
 use crate::settings::{Secret, WebhookSettings};
 
+const USER_AGENT: &str = concat!("understudy/", env!("CARGO_PKG_VERSION"));
 /// Time limit for a whole call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// An unused connection is closed after this time.
@@ -95,14 +96,20 @@ impl WebhookClient {
     }
 
     /// Makes a call once. Returns the status of the answer, which is 2xx.
-    pub(super) async fn call(
-        &self,
-        url: &str,
-        delivery: &str,
-        body: Vec<u8>,
-    ) -> Result<StatusCode, CallError> {
+    pub async fn call(&self, url: &str, delivery: &str, body: Vec<u8>) -> Result<StatusCode, CallError> {
         let url = self.allow.check(url).map_err(CallError::NotAllowed)?;
         let request = self.request(url.as_str(), delivery, body).map_err(CallError::Failed)?;
+        self.send(&url, request).await
+    }
+
+    /// Requests an address once with `GET`.
+    pub async fn get(&self, url: &str) -> Result<StatusCode, CallError> {
+        let url = self.allow.check(url).map_err(CallError::NotAllowed)?;
+        let request = Request::get(url.as_str()).header(header::USER_AGENT, USER_AGENT).body(Full::default());
+        self.send(&url, request.map_err(|error| CallError::Failed(error.to_string()))?).await
+    }
+
+    async fn send(&self, url: &reqwest::Url, request: Request<Full<Bytes>>) -> Result<StatusCode, CallError> {
         let response = match tokio::time::timeout(CALL_TIMEOUT, self.client.request(request)).await {
             Err(_) => return Err(CallError::Failed("it did not answer within 10 s".to_string())),
             Ok(Err(error)) => return Err(to_call_error(&error, self.has_no_authorities)),
@@ -112,14 +119,14 @@ impl WebhookClient {
         if status.is_success() {
             return Ok(status);
         }
-        Err(CallError::Refused(status, refusal::read(&url, response).await))
+        Err(CallError::Refused(status, refusal::read(url, response).await))
     }
 
     fn request(&self, url: &str, delivery: &str, body: Vec<u8>) -> Result<Request<Full<Bytes>>, String> {
         let timestamp = (wall_ms() / 1_000).to_string();
         let mut request = Request::post(url)
             .header(header::CONTENT_TYPE, "application/json")
-            .header(header::USER_AGENT, concat!("understudy/", env!("CARGO_PKG_VERSION")));
+            .header(header::USER_AGENT, USER_AGENT);
         for (name, value) in signature::headers(&self.secrets, delivery, &timestamp, &body)? {
             request = request.header(name, value);
         }

@@ -52,32 +52,18 @@ struct UsualBody<'a> {
 impl CallMessage<'_> {
     /// The body for this webhook.
     pub(super) fn body(&self, webhook: &Webhook) -> Vec<u8> {
-        let template = webhook.body.as_deref().and_then(|body| serde_json::from_str::<Value>(body).ok());
-        let body = match template {
-            Some(mut body) => {
-                match Chat::of(webhook, &body) {
-                    Some(chat) => chat_text::fill(chat, &mut body, &|name| self.value(name)),
-                    None => template::fill(&mut body, &|name| self.value(name)),
-                }
-                serde_json::to_vec(&body)
-            }
-            None => {
-                let (job, batch) = match self.about {
-                    Ended::Job(job) | Ended::Test(job) => (
-                        Some(json::job_named(
-                            &job.job,
-                            self.number,
-                            &|id| job.node_name(id),
-                            JobDetail::Listed,
-                        )),
-                        None,
-                    ),
-                    Ended::Batch(batch) => (None, Some(batch_values::json(batch))),
-                };
-                let (event, id) = (self.event(), self.id().to_string());
-                serde_json::to_vec(&UsualBody { event, delivery: self.delivery, id, job, batch })
-            }
+        if let Some(body) = from_template(webhook, &|name| self.value(name)) {
+            return body;
+        }
+        let (job, batch) = match self.about {
+            Ended::Job(job) | Ended::Test(job) => (
+                Some(json::job_named(&job.job, self.number, &|id| job.node_name(id), JobDetail::Listed)),
+                None,
+            ),
+            Ended::Batch(batch) => (None, Some(batch_values::json(batch))),
         };
+        let (event, id) = (self.event(), self.id().to_string());
+        let body = serde_json::to_vec(&UsualBody { event, delivery: self.delivery, id, job, batch });
         // Only maps with other keys than texts cannot be written.
         body.unwrap_or_default()
     }
@@ -112,6 +98,16 @@ impl CallMessage<'_> {
             (name, Ended::Batch(batch)) => batch_values::value(batch, name),
         }
     }
+}
+
+/// The webhook's template with these values, escaped for its chat. `None` if it has no template.
+pub fn from_template(webhook: &Webhook, value: &dyn Fn(&str) -> String) -> Option<Vec<u8>> {
+    let mut body: Value = serde_json::from_str(webhook.body.as_deref()?).ok()?;
+    match Chat::of(webhook, &body) {
+        Some(chat) => chat_text::fill(chat, &mut body, value),
+        None => template::fill(&mut body, value),
+    }
+    Some(body.to_string().into_bytes())
 }
 
 /// The time between two moments, as people read it.
