@@ -162,6 +162,8 @@ async fn a_schedule_keeps_its_folder(person: &Person<'_>, other: &Person<'_>) {
     assert_ne!(other.node_of(retry.trim()), "a.example");
     let job = other.submit("understudy undrain a.example; understudy schedule run nightly").await;
     assert_eq!(other.node_of(&job.id), "a.example");
+    let moved = other.must("understudy schedule edit nightly --workdir /tmp 2>&1");
+    assert!(moved.contains("no longer bound to a machine"), "{moved}");
 }
 
 #[tokio::test]

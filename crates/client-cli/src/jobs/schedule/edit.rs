@@ -72,6 +72,7 @@ pub(super) async fn run(client: &Client, flags: EditFlags) -> Outcome {
         return Err(Failure::usage(hint));
     }
     let is_here = flags.options.files.is_here() && !flags.options.files.anywhere;
+    let should_stay = is_bound(&stored) && !flags.options.files.anywhere;
     let body = flags.applied_to(client, stored).await?;
     let sent = client_fields::send_as(client, || ApiRequest::put(&path), body).await;
     let schedule: Answer<Schedule> = sent.map_err(explained)?;
@@ -80,10 +81,29 @@ pub(super) async fn run(client: &Client, flags: EditFlags) -> Outcome {
             "the schedule still runs in any folder with this path; to bind it to this machine's, remove it and add it again",
         );
     }
+    if should_stay && is_in_any_folder(&schedule) {
+        let text = format!(
+            "the schedule is no longer bound to a machine, and runs in any node's folder with this path; \
+             to choose the machine: understudy schedule edit {} --node NODE",
+            quoted(&schedule.name)
+        );
+        crate::warnings::warn(protocol::WarningCode::OtherFolder, text);
+    }
     print_with_warning(client, &schedule, |schedule| {
         print_times_and_folder(schedule)?;
         add_command::print(schedule)
     })
+}
+
+fn is_bound(schedule: &Schedule) -> bool {
+    let id = schedule.job.as_ref().and_then(|job| job.get(protocol::workdir_id::FIELD)?.as_str());
+    id.and_then(protocol::workdir_id::WorkdirId::parse).is_some_and(|id| !id.is_by_path)
+}
+
+/// Whether the job has a folder, and nothing that says on which machine.
+fn is_in_any_folder(schedule: &Schedule) -> bool {
+    let has = |field| schedule.job.as_ref().is_some_and(|job| job.contains_key(field));
+    has("workdir") && !has(protocol::workdir_id::FIELD) && !has("nodes")
 }
 
 /// Adds to the refusal of a shortened address that it may be the node's version.

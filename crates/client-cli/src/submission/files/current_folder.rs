@@ -54,7 +54,12 @@ pub(crate) fn binding_text(schedule: &Schedule) -> Option<String> {
     let path = job.get("workdir")?.as_str()?;
     if id.is_by_path {
         let cause = format!("no node for its job has the folder {path} of {}", id.host);
-        return Some(safe(&format!("  not bound: {cause}, so it runs in any folder with this path")));
+        let mut text = format!("  not bound: {cause}, so it runs in any folder with this path");
+        if let Some(nodes) = job.get("nodes").and_then(|nodes| nodes.as_array()) {
+            let names: Vec<&str> = nodes.iter().filter_map(|name| name.as_str()).collect();
+            text += &format!(" on {}", names.join(", "));
+        }
+        return Some(safe(&text));
     }
     let names: Vec<&str> = id.holders.iter().map(|holder| holder.node.as_str()).collect();
     let nodes = match names.as_slice() {
