@@ -4,7 +4,7 @@ mod cards;
 mod now;
 mod stats;
 
-use api_types::{Nodes, Page, Schedule, Series, Status};
+use api_types::{ClusterProblem, Nodes, Page, Schedule, Series, Status};
 use askama::Template;
 use axum::extract::{Query, State};
 use axum::response::Response;
@@ -59,6 +59,7 @@ struct HomePage {
     frame: Frame,
     /// Whether the cluster has had no job of a user yet.
     is_new: bool,
+    problems: Vec<ClusterProblem>,
     range: TimeRange,
     has_table: bool,
     /// Or why there are none.
@@ -99,8 +100,11 @@ pub(crate) async fn page(State(api): State<Api>, Query(address): Query<HomeAddre
         (false, _) => ("sh", ""),
     };
     let nodes = nodes.map_or_else(|_| status.nodes.clone(), |nodes| nodes.items);
+    // A status without nodes could not be read, which the frame says.
+    let problems = if status.nodes.is_empty() { Vec::new() } else { status.problems(now_ms, str::to_string) };
     rendered(&HomePage {
         is_new,
+        problems,
         range,
         has_table: address.view == "table",
         stats: series

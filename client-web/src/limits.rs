@@ -101,3 +101,5 @@ pub(crate) const BATCH_ROW_JOBS: usize = 5;
 /// Most nodes on the start page, and up to how many have their slots and load drawn.
 pub(crate) const NODE_CARDS: usize = 16;
 pub(crate) const DRAWN_NODES: usize = 10;
+/// Most problems on the start page.
+pub(crate) const PROBLEMS: usize = 5;

@@ -133,6 +133,9 @@ objects! {
         /// For `unsatisfiable`: what the nodes lack, as in the `code` of a `Why`.
         #[serde(skip_serializing_if = "is_default")]
         pub cause: Option<String>,
+        /// The name of the schedule, in a warning about its runs.
+        #[serde(skip_serializing_if = "is_default")]
+        pub schedule: Option<String>,
     }
 
     /// What all processes of a running job use together.

@@ -19,9 +19,11 @@ macro_rules! objects {
     )*};
 }
 
+mod alerts;
 mod batch;
 mod batch_items;
 mod cluster;
+mod cluster_problems;
 mod command;
 pub mod csv;
 mod disk;
@@ -46,10 +48,12 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
+pub use alerts::*;
 pub use batch::*;
 pub use batch_items::*;
 pub use chunk;
 pub use cluster::*;
+pub use cluster_problems::*;
 pub use command::*;
 pub use disk::*;
 pub use error_codes::ErrorCode;

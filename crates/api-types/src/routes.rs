@@ -137,6 +137,7 @@ parameters! {
     OF_RESULT "job" Text, "A job whose result has the file; the role `own` must name one"
     OWNER "submitter" Text, "Whose secrets; an admin can name somebody else"
     FILES_ONLY "files_only" Flag, "Keep the jobs, and delete only their stored files"
+    ALERT_PART "only" Text, "Remove only `webhook`, `mail`, `heartbeat` or `ignore`"
     ARG "arg" Text, "An argument of the script. Can be repeated"
     ENV "env" Text, "A variable of the program: `NAME=VALUE`. Can be repeated"
     NEW_LABEL "label" Text, "A label of the job: `name=value`. Can be repeated"
@@ -376,6 +377,10 @@ operations! {
 
     TestWebhook: POST "/api/v1/webhooks/test" "Call an address once, as if a job had failed"
         [] WebhookFields => 200: WebhookTest;
+    GetAlerts: GET "/api/v1/alerts" "Read the receivers of alerts, and the open alerts" [] => 200: Alerts;
+    SetAlerts: PUT "/api/v1/alerts" "Change who gets alerts" [] AlertFields => 200: Alerts;
+    RemoveAlerts: DELETE "/api/v1/alerts" "Turn alerts off" [ALERT_PART] => 200: Alerts;
+    TestAlerts: POST "/api/v1/nodes/{name}/alerts/test" "Send a test alert from a replica" [] => 200: Alerts;
     GetCaller: GET "/api/v1/self" "Read name and role of the token that is sent"
         [] => 200: Identity;
     ListSecrets: GET "/api/v1/secrets" "List the names of secrets" [OWNER] => 200: Secrets;

@@ -49,7 +49,7 @@ objects! {
         /// Why no present node could run its job. Not in lists.
         #[serde(skip_serializing_if = "is_default")]
         pub warning: Option<String>,
-        /// Those of the schedule, and of each job that it makes.
+        /// Those of the schedule, and of each job that it makes. In lists, only why it makes no progress.
         #[serde(skip_serializing_if = "is_default")]
         pub warnings: Vec<crate::Warning>,
     }

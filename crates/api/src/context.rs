@@ -62,6 +62,8 @@ pub(super) struct ApiState {
     pub(super) recent: Mutex<Recent>,
     pub(super) usage: Mutex<UsageAnswers>,
     pub(super) unusable_secrets: Arc<tokio::sync::Mutex<UnusableSecrets>>,
+    /// By the name of the schedule.
+    pub(super) schedule_outcomes: Mutex<BTreeMap<String, state::ScheduleOutcome>>,
 }
 
 impl std::ops::Deref for ApiContext {
@@ -106,6 +108,7 @@ impl ApiContext {
             recent: Mutex::default(),
             usage: Mutex::default(),
             unusable_secrets: Arc::default(),
+            schedule_outcomes: Mutex::default(),
         });
         Self { node_client, state }
     }

@@ -11,6 +11,7 @@
 //! **Driven by:** connections, or calls to the service that [`service`] returns.
 //! **Routes:** [`api_types::ROUTES`] lists them, and `router.rs` names their handlers.
 
+mod alerts;
 mod backup;
 mod batches;
 mod cluster;
@@ -45,6 +46,7 @@ pub fn service(client: NodeClient, pages: impl FnOnce(Router) -> Router) -> Guar
     let context = ApiContext::new(client, rules);
     tokio::spawn(recent::watch(context.clone()));
     tokio::spawn(contacts::watch(context.clone()));
+    tokio::spawn(alerts::watch(context.clone()));
     tokio::spawn(people::watch(context.clone()));
     tokio::spawn(logs::store::watch(context.clone()));
     let api = router::router(context.clone());

@@ -22,7 +22,7 @@ use crate::http::response::Reply;
 use crate::jobs::{adjust, bulk, job, retry, summary, usage};
 use crate::people::{self, admission, invitations};
 use crate::submit::{batch, webhooks};
-use crate::{backup, batches, disk, events, files, jobs, logs, messages, schedules, submit};
+use crate::{alerts, backup, batches, disk, events, files, jobs, logs, messages, schedules, submit};
 
 type Handler = fn(ApiContext, Call, Body) -> BoxFuture<'static, Reply>;
 
@@ -63,6 +63,14 @@ const PEOPLE: Handler = |context, call, body| match call.operation() {
     Operation::SetSecret => people::secrets::set(context, call, body).boxed(),
     Operation::RemoveSecret => people::secrets::remove(context, call).boxed(),
     _ => people::list(context).boxed(),
+};
+
+const NOTIFICATIONS: Handler = |context, call, body| match call.operation() {
+    Operation::SetAlerts => alerts::set(context, call, body).boxed(),
+    Operation::RemoveAlerts => alerts::remove(context, call).boxed(),
+    Operation::TestAlerts => alerts::test(context, call).boxed(),
+    Operation::TestWebhook => webhooks::test(context, call, body).boxed(),
+    _ => alerts::get(context).boxed(),
 };
 
 /// The handler of an operation. `None` for those that every process has.
@@ -109,7 +117,7 @@ fn handler(operation: Operation) -> Option<Handler> {
         PauseSchedule | ResumeSchedule => |context, call, _| schedules::set_paused(context, call).boxed(),
         ListScheduleRuns => |context, call, _| schedules::runs::list(context, call).boxed(),
         PreviewSchedule => |_, call, _| schedules::preview::get(call).boxed(),
-        TestWebhook => |context, call, body| webhooks::test(context, call, body).boxed(),
+        GetAlerts | SetAlerts | RemoveAlerts | TestAlerts | TestWebhook => NOTIFICATIONS,
         GetCaller => |_, call, _| owners::identity(call).boxed(),
         ListPeople | AddToken | RemovePerson | ListSecrets | SetSecret | RemoveSecret => PEOPLE,
         CreateInvitation | ListInvitations | WithdrawInvitation => PEOPLE,

@@ -2,7 +2,9 @@
 //! decides.
 
 mod definition;
+pub(super) mod outcomes;
 pub(super) mod preview;
+pub(super) mod problems;
 pub(super) mod runnable;
 pub(super) mod runs;
 mod schedule_json;
@@ -78,7 +80,8 @@ pub(super) async fn put(context: ApiContext, call: Call, body: Body) -> Reply {
     let name = call.name().to_string();
     let mut fields = read(call.headers(), body).await.map_err(Problem::not_accepted)?;
     // An address that was just changed through another node must not come back.
-    let stored = context.newest_view(APPLY_PATIENCE).await?.ledger.schedule(&name).cloned();
+    let view = context.newest_view(APPLY_PATIENCE).await?;
+    let stored = view.ledger.schedule(&name).cloned();
     let pause = sent_back::take_state(&mut fields, &name, wall_ms()).map_err(Problem::not_accepted)?;
     stored
         .iter()
@@ -116,8 +119,12 @@ pub(super) async fn put(context: ApiContext, call: Call, body: Body) -> Reply {
         context.confine(schedule.jobs_mut());
         return shown_unstored(&context, caller, schedule).await;
     }
-    let warnings =
+    let has_new_job = stored.as_ref().is_some_and(|stored| stored.spec.job != schedule.job);
+    let mut warnings =
         send(&context, ScheduleOrder::Put { schedule: Arc::new(schedule), is_new, request: None }).await?;
+    if let Some(stored) = stored.as_ref().filter(|_| has_new_job) {
+        warnings.extend(problems::after_edit(&context, &view, stored));
+    }
     if let Some(order) = pause {
         let sent = send(&context, order).await;
         sent.map_err(|problem| problem.in_part("the definition is stored; repeat the request for `paused`"))?;
@@ -321,6 +328,10 @@ async fn shown(context: &ApiContext, caller: &Caller, name: &str, mut warnings: 
     let mut shown = schedule_json::whole(context, caller, &view, schedule).await;
     // An older node refuses a schedule that is sent back with warnings.
     if view.ledger.level() >= protocol::warning::LEVEL {
+        // The warning of an edit says more about the waiting job than the usual ones.
+        if warnings.iter().any(|new| new.schedule.is_some()) {
+            shown.warnings.retain(|usual| usual.code != protocol::WarningCode::ScheduleWaits.name());
+        }
         warnings.retain(|new| shown.warnings.iter().all(|stored| stored.code != new.code));
         shown.warnings.extend(warnings);
     }

@@ -20,7 +20,7 @@ mod retries;
 mod retry_graphs;
 mod runs;
 mod schedules;
-mod skipped;
+pub(crate) mod skipped;
 mod summary;
 mod views;
 mod warnings;

@@ -1,5 +1,6 @@
 //! Commands that show and change a running cluster.
 
+pub(crate) mod alert;
 pub(crate) mod disk;
 pub mod drain;
 pub(crate) mod logs;

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 
 use crate::client::{Client, ClientFlags};
-use crate::cluster::{disk, drain, logs, nodes, restart, say, status, top, usage, verify};
+use crate::cluster::{alert, disk, drain, logs, nodes, restart, say, status, top, usage, verify};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::jobs::{
     self, adjust, batch, exec, job, pipeline, retry, run, schedule, selection, submit, wait, webhook,
@@ -66,6 +66,9 @@ pub enum ClientCommand {
     Status(StatusFlags),
     /// Show the cluster and its jobs live; q ends it
     Top(top::TopFlags),
+    /// Hear of problems by chat or mail
+    #[command(subcommand)]
+    Alert(alert::AlertCommand),
     /// List the nodes
     Nodes,
     /// Show what each submitter has used in a month
@@ -173,6 +176,7 @@ async fn run_with(client: &Client, command: ClientCommand, servers: Vec<String>)
         ClientCommand::Status(flags) if flags.verify => verify::run(client).await,
         ClientCommand::Status(_) => status::run(client).await,
         ClientCommand::Top(flags) => top::run(client, servers, &flags).await,
+        ClientCommand::Alert(command) => alert::run(client, command).await,
         ClientCommand::Nodes => nodes::list(client).await,
         ClientCommand::Usage(flags) => usage::run(client, &flags).await,
         ClientCommand::Logs(flags) => logs::run(client, &flags).await,

@@ -63,7 +63,9 @@ pub(crate) enum Act {
 impl Act {
     /// A change below `/api/` that is not named here needs `admin`. Forms of pages change nothing but through the API.
     pub(crate) fn of(method: &Method, path: &str) -> Self {
-        if path.starts_with("/internal/") || matches!(path, "/api/v1/backup" | "/api/v1/invitations") {
+        if path.starts_with("/internal/")
+            || matches!(path, "/api/v1/alerts" | "/api/v1/backup" | "/api/v1/invitations")
+        {
             return Self::Administer;
         }
         if matches!(*method, Method::GET | Method::HEAD) {

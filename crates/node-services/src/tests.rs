@@ -80,6 +80,10 @@ impl FakeNode {
         self.state.lock().unwrap().has_leader = false;
     }
 
+    pub fn regain_leader(&self) {
+        self.state.lock().unwrap().has_leader = true;
+    }
+
     pub fn forget_cluster(&self) {
         self.state.lock().unwrap().knows_cluster = false;
     }
@@ -249,7 +253,6 @@ impl FakeNode {
             | Request::Forget { .. }
             | Request::ForgetJobs { .. }
             | Request::ForgetFiles { .. }
-            | Request::Secret(_)
             | Request::Restart
             | Request::Adopt { .. }
             | Request::Recodex(_) => Answer::Done,
@@ -257,6 +260,11 @@ impl FakeNode {
                 let number = self.next_number();
                 let origin = ForwardId { gateway: ME, boot: Boot(1), number, floor: number };
                 decided(self.apply(vec![Command::People { change, origin }]))
+            }
+            Request::Secret(change) => {
+                let number = self.next_number();
+                let origin = ForwardId { gateway: ME, boot: Boot(1), number, floor: number };
+                decided(self.apply(vec![Command::Secret { change, origin }]))
             }
             Request::Resolve(jobs) => {
                 let number = self.next_number();
@@ -385,6 +393,7 @@ pub fn settings(chaos: bool, logdb: Option<String>) -> Settings {
         keeps_logs: false,
         snapshot_bytes: u64::MAX,
         replace_after_ms: 10_000,
+        alert_delay_ms: 60_000,
         webhooks: WebhookSettings {
             allow: AllowList::parse(["hooks.test", "127.0.0.1"]).unwrap(),
             ..WebhookSettings::default()

@@ -57,6 +57,8 @@ pub struct Settings {
     pub replicas: usize,
     /// Silence after which a voter is replaced by a learner that has caught up.
     pub replace_after_ms: u64,
+    /// For how long a problem must last, or be over, before an alert says so.
+    pub alert_delay_ms: u64,
     /// Port of the broker link.
     pub broker_port: u16,
     /// Port of the consensus link.

@@ -64,6 +64,10 @@ codes! {
     ScheduleOverlap "schedule-overlap",
     /// A schedule skips its times, because its previous job does not end.
     ScheduleSkipped "schedule-skipped",
+    /// A run of a schedule does not start.
+    ScheduleWaits "schedule-waits",
+    /// The last run of a schedule has failed, or its last time got no job.
+    ScheduleFailed "schedule-failed",
     /// A job printed nothing and kept no file, and the files that it wrote are deleted.
     FilesDiscarded "files-discarded",
     /// Processes were killed that the program had left running.
@@ -176,6 +180,8 @@ codes! {
     AddressMissing "address-missing",
     /// A node has other jobs or results than the leader.
     DataDiffers "data-differs",
+    /// A node that is neither drained nor ephemeral does not answer.
+    NodeDown "node-down",
 }
 
 impl WarningCode {

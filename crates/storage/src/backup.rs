@@ -108,6 +108,9 @@ pub struct BackupSummary {
     /// After a restore, the invitations, expired ones too.
     #[serde(skip)]
     pub invitations: BTreeMap<SecretHash, Invitation>,
+    /// Whether a restore has turned alerts off.
+    #[serde(skip)]
+    pub had_alerts: bool,
 }
 
 /// A backup cannot be made, read or restored.

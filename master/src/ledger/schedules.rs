@@ -154,16 +154,22 @@ impl Ledger {
     }
 
     /// The job of a slot, or all that may be open in the run that began with it.
-    pub(crate) fn jobs_of_slot(&self, job: JobId) -> Vec<JobId> {
+    #[must_use]
+    pub fn jobs_of_slot(&self, job: JobId) -> Vec<JobId> {
         self.run_of(job).map_or_else(|| alloc::vec![job], |run| run.newest_jobs().collect())
     }
 
     /// The newest job of a schedule that later slots must not overlap, unless it has ended.
     pub fn open_job_of(&self, schedule: &Schedule) -> Option<JobId> {
-        let is_open = |job: &JobId| match self.run_of(*job) {
+        schedule.last_job.filter(|job| self.is_open_run(*job))
+    }
+
+    /// Whether the job of a slot, or the run that began with it, has not ended.
+    #[must_use]
+    pub fn is_open_run(&self, job: JobId) -> bool {
+        match self.run_of(job) {
             Some(run) => run.end().is_none(),
-            None => self.state(*job).is_some_and(|state| !JobState::is_terminal(state)),
-        };
-        schedule.last_job.filter(is_open)
+            None => self.state(job).is_some_and(|state| !JobState::is_terminal(state)),
+        }
     }
 }

@@ -49,6 +49,11 @@ impl Ledger {
         self.secrets.0.iter()
     }
 
+    /// The same without the cluster's own.
+    pub fn user_secrets(&self) -> impl Iterator<Item = (&SecretName, &Secret)> {
+        self.secrets().filter(|(name, _)| !name.is_of_cluster())
+    }
+
     /// The secret with this name.
     #[must_use]
     pub fn secret(&self, name: &SecretName) -> Option<&Secret> {

@@ -19,6 +19,7 @@ fn least_role(route: &api_types::Route) -> usize {
         ForgetNode | DrainNode | UndrainNode | RestartNode | StopNode | ResumeNode | CleanDisks
         | ShrinkDisk | GetBackup | TransferLeadership | PublishMessage => 2,
         AddToken | RemovePerson | CreateInvitation | ListInvitations | WithdrawInvitation => 2,
+        GetAlerts | SetAlerts | RemoveAlerts | TestAlerts => 2,
         WaitForJobs => 0,
         _ if route.method == "GET" => 0,
         SubmitJob | SubmitBatch | RunJob | PostFile | PutFile | UploadFile | TestWebhook | CreateSchedule => {

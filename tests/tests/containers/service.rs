@@ -216,14 +216,15 @@ fn the_service_sends_mail_as_the_manual_says_keeps_jobs_through_a_reload_and_is_
     output(tests::process::package_deb().arg("--node").arg(program()).arg(given.path()));
     let sources = ["examples/pipeline", "clients/python/src"].map(|folder| root().join(folder));
     output(Command::new("cp").arg("-r").args(sources).arg(given.path()));
-    let manual = std::fs::read_to_string(root().join("docs/webhooks.md")).expect("the manual");
+    let manual = std::fs::read_to_string(root().join("docs/service.md")).expect("the manual");
     let give = |file: &str, word: &str| {
         let blocks = manual.split("\n```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
         let text = blocks.map(|(_, text)| text).find(|text| text.contains(word)).expect(word);
         std::fs::write(given.path().join(file), format!("{text}\n")).expect("a file");
     };
     give("smtp.toml", "msmtp");
-    give("sendmail.toml", "/usr/sbin/sendmail");
+    let sendmail = "[class.mail]\ncommand = ['/usr/sbin/sendmail', '-t', '-i']\n";
+    std::fs::write(given.path().join("sendmail.toml"), sendmail).expect("a file");
     for (server, word) in [("postfix", "postdrop"), ("exim4-daemon-light", "NoNewPrivileges")] {
         give("mail.conf", word);
         let image = output(Command::new(root().join("scripts/mail-image")).arg(server));

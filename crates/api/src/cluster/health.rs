@@ -161,7 +161,7 @@ fn intake_metrics(context: &ApiContext, view: &NodeView) -> MetricsText {
         .gauge(
             "schedules_stuck",
             "Schedules that skip their times because of a job that has been open for 6 hours; 0 on a worker.",
-            skipped::all(&view.ledger, |_| true).len() as u64,
+            skipped::count(&view.ledger) as u64,
         )
         .gauge("nodes", "Members, silent ones included.", members)
 }

@@ -7,8 +7,6 @@ use text::text_of_time;
 
 /// A job that is open for a shorter time is only slower than its schedule, and `overlap` says what happens then.
 const STUCK_AFTER_MS: u64 = 6 * 60 * 60 * 1_000;
-/// Most schedules that a status names.
-const NAMED_SCHEDULES: usize = 5;
 
 /// What keeps a schedule from making jobs.
 struct OpenRun {
@@ -68,24 +66,12 @@ fn open_run(ledger: &Ledger, id: JobId) -> Option<OpenRun> {
         return None;
     }
     let cancel = format!("understudy cancel {id}");
-    Some(OpenRun { name: format!("job {id}"), cancel, since_ms: job.submitted_wall_ms })
+    // A job that has started late is not stuck for that reason.
+    let since_ms = job.started_wall_ms.unwrap_or(job.submitted_wall_ms);
+    Some(OpenRun { name: format!("job {id}"), cancel, since_ms })
 }
 
-/// The warnings of all schedules that `is_seen` accepts, by name.
-pub(crate) fn all(ledger: &Ledger, is_seen: impl Fn(&Schedule) -> bool) -> Vec<Warning> {
-    let seen = ledger.schedules().into_iter().filter(|schedule| is_seen(schedule));
-    seen.filter_map(|schedule| warning(ledger, schedule)).collect()
-}
-
-/// The first of these warnings, and one that counts the others.
-pub(crate) fn for_status(mut warnings: Vec<Warning>) -> Vec<api_types::Warning> {
-    if warnings.len() > NAMED_SCHEDULES {
-        let text = format!(
-            "{} schedules in all make no jobs for this reason; `understudy schedule list` shows their last jobs",
-            warnings.len()
-        );
-        warnings.truncate(NAMED_SCHEDULES);
-        warnings.push(WarningCode::ScheduleSkipped.with(text));
-    }
-    warnings.into_iter().map(Into::into).collect()
+/// The number of schedules with this warning.
+pub(crate) fn count(ledger: &Ledger) -> usize {
+    ledger.schedules().into_iter().filter(|schedule| warning(ledger, schedule).is_some()).count()
 }

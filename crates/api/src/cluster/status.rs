@@ -7,23 +7,42 @@ use master::Shortage;
 use node::{NodeView, json};
 
 use super::nodes::{all, counts, leaderless_ms, leaders};
-use super::{intake, node_json, skipped};
+use super::{intake, node_json};
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::{self, Reply, with_age};
 use crate::people::unusable_secrets;
+use crate::schedules::problems;
+
+/// Most schedules that a status names for each kind of problem.
+const NAMED_SCHEDULES: usize = 5;
 
 pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
     // Whoever watches an election must not wait for the last leader. It is shown as unconfirmed.
     let view = context.view_with_reports(Duration::ZERO).await?;
+    let mut status = read(&context, &view, call.caller().scope(), NAMED_SCHEDULES).await;
+    if let Some(asked) = call.asked_node() {
+        status.node = asked.into();
+        status.role = node_json::role(false);
+    }
+    Ok(with_age(response::json(&status), Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
+}
+
+/// The status, with the warnings about the secrets of `owner` or of all.
+pub(crate) async fn read(
+    context: &ApiContext,
+    view: &NodeView,
+    owner: Option<&str>,
+    named_schedules: usize,
+) -> Status {
     let outdated = protocol::outdated_nodes(view.roster.iter(), view.ledger.level());
-    let stuck = skipped::all(&view.ledger, |schedule| context.sees_schedule(schedule));
-    let unusable = unusable_secrets::find(&context, &view.ledger, call.caller().scope()).await;
+    let of_schedules = problems::all(context, view, named_schedules).await;
+    let unusable = unusable_secrets::find(context, &view.ledger, owner).await;
     let address = context.node.handle.address_warning.now().filter(|_| !view.has_quorum()).map(Into::into);
-    let response = response::json(&Status {
+    Status {
         cluster: view.cluster.to_string(),
-        node: call.asked_node().unwrap_or(&context.node.settings.name).to_owned(),
-        role: node_json::role(view.leader == Some(view.node) && call.asked_node().is_none()),
+        node: context.node.settings.name.clone(),
+        role: node_json::role(view.leader == Some(view.node)),
         leader: view.leader.map(|id| json::node_name(&view.ledger, id)),
         term: view.term,
         commit_index: view.commit,
@@ -31,7 +50,7 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
         quorum: view.has_quorum(),
         open: view.ledger.is_open(),
         expected_voters: (!view.ledger.is_open()).then_some(context.node.settings.expect),
-        refuses_jobs: intake::shortage(&context, &view)
+        refuses_jobs: intake::shortage(context, view)
             .map(|(Shortage::Disks(why) | Shortage::Memory(why))| why),
         voters: view.voters.len(),
         intended_voters: context.node.settings.voters,
@@ -41,20 +60,19 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
         outdated: outdated.into_iter().map(|id| json::node_name(&view.ledger, id)).collect(),
         stopped: context.is_stopped(),
         rev: view.ledger.rev().to_string(),
-        leaders: leaders(&view),
-        nodes: all(&context, &view).await,
-        jobs: counts(&view),
-        leaderless_ms: leaderless_ms(&view),
-        other_limits: with_other_limits(&view),
-        warnings: skipped::for_status(stuck)
+        leaders: leaders(view),
+        nodes: all(context, view).await,
+        jobs: counts(view),
+        leaderless_ms: leaderless_ms(view),
+        other_limits: with_other_limits(view),
+        warnings: of_schedules
             .into_iter()
-            .chain(unusable.warning)
+            .chain(unusable.warnings)
             .chain(address)
-            .chain(super::digest::warning(&view))
+            .chain(super::digest::warning(view))
             .chain(context.node.handle.links.warnings().into_iter().map(Into::into))
             .collect(),
-    });
-    Ok(with_age(response, Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
+    }
 }
 
 /// The nodes that would change the limits of submitters if they became the leader.

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use api_types::{Cell, Failures, Usage, ValueSource};
 use protocol::secret::SecretName;
-use protocol::{FileSum, JobId, JobState, NodeId, Revision};
+use protocol::{FileSum, JobId, JobState, NodeId, RecentSlot, Revision};
 use storage::JobFilter;
 use tokio::sync::OnceCell;
 
@@ -135,4 +135,27 @@ pub(crate) struct UnusableSecrets {
     pub(crate) checked: Option<u64>,
     pub(crate) names: Vec<SecretName>,
     pub(crate) why: String,
+}
+
+/// How the last runs of a schedule have ended.
+#[derive(Clone, Default)]
+pub(crate) struct ScheduleOutcome {
+    /// The outcome is read again when this changes.
+    pub(crate) key: OutcomeKey,
+    /// The newest success, or the newest failure in words. `None` if no such run is known.
+    pub(crate) result: Option<Result<(), String>>,
+    /// Whether the newest run that has ended was cancelled.
+    pub(crate) was_cancelled: bool,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct OutcomeKey {
+    pub(crate) change: u64,
+    pub(crate) last_slot: Option<RecentSlot>,
+    pub(crate) last_job: Option<JobId>,
+    pub(crate) is_open: bool,
+    /// Runs by hand may be open beside the last job.
+    pub(crate) open_by_hand: usize,
+    /// The round of the last run of a pipeline.
+    pub(crate) round: Option<u32>,
 }

@@ -24,12 +24,14 @@ pub(crate) async fn list(context: ApiContext, call: Call) -> Reply {
     let ledger = context.newest_view(CONFIRM_PATIENCE).await?.ledger;
     let unusable = unusable_secrets::find(&context, &ledger, owner).await;
     let mut items = Vec::new();
-    for (name, secret) in ledger.secrets().filter(|(name, _)| owner.is_none_or(|owner| owner == name.owner)) {
+    for (name, secret) in
+        ledger.user_secrets().filter(|(name, _)| owner.is_none_or(|owner| owner == name.owner))
+    {
         let mut item = shown(name, secret.set_ms);
         item.unusable = unusable.names.binary_search(name).is_ok();
         items.push(item);
     }
-    Ok(response::json(&api_types::Secrets { items, warnings: Vec::from_iter(unusable.warning) }))
+    Ok(response::json(&api_types::Secrets { items, warnings: unusable.warnings }))
 }
 
 /// `PUT /secrets/{name}`.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use master::Ledger;
 use node::SecretsKey;
 use protocol::WarningCode;
-use protocol::secret::SecretName;
+use protocol::secret::{ALERTS, SecretName};
 use tokio::time::timeout;
 
 use crate::context::ApiContext;
@@ -19,12 +19,12 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// So much of a ciphertext is random, and tells it from all others.
 const DISTINCT_BYTES: usize = 16;
 
-/// The unusable secrets of one owner or of all, and the warning about them.
+/// The unusable secrets of one owner or of all, and the warnings about them.
 #[derive(Default)]
 pub(crate) struct Unusable {
     /// In order.
     pub(crate) names: Vec<SecretName>,
-    pub(crate) warning: Option<api_types::Warning>,
+    pub(crate) warnings: Vec<api_types::Warning>,
 }
 
 pub(crate) async fn find(context: &ApiContext, ledger: &Ledger, owner: Option<&str>) -> Unusable {
@@ -36,8 +36,13 @@ pub(crate) async fn find(context: &ApiContext, ledger: &Ledger, owner: Option<&s
     };
     let mut names = all.names;
     names.retain(|name| owner.is_none_or(|owner| owner == name.owner));
+    let mut warnings = Vec::new();
+    if names.contains(&SecretName::of_cluster(ALERTS)) {
+        warnings.push(WarningCode::SecretUnusable.with(of_alerts(context, &all.why)).into());
+    }
+    names.retain(|name| !name.is_of_cluster());
     if names.is_empty() {
-        return Unusable::default();
+        return Unusable { names, warnings };
     }
     let text = format!(
         "the node {} cannot decrypt {} ({}), and jobs wait for a node that can; add the old key to secrets.key_file on all nodes, \
@@ -46,7 +51,17 @@ pub(crate) async fn find(context: &ApiContext, ledger: &Ledger, owner: Option<&s
         text::counted(names.len() as u64, "secret"),
         all.why
     );
-    Unusable { names, warning: Some(WarningCode::SecretUnusable.with(text).into()) }
+    warnings.push(WarningCode::SecretUnusable.with(text).into());
+    Unusable { names, warnings }
+}
+
+/// Says that this node cannot send alerts.
+pub(crate) fn of_alerts(context: &ApiContext, why: &str) -> String {
+    format!(
+        "the node {} cannot decrypt the addresses for alerts ({why}); add the old key to secrets.key_file on all nodes, \
+         or run `understudy alert remove` and set them again",
+        context.node.settings.name
+    )
 }
 
 async fn of_all(context: &ApiContext, ledger: Ledger) -> Option<UnusableSecrets> {

@@ -13,7 +13,7 @@ use serde_json::Value;
 use system::clock::wall_ms;
 use text::text_of_time;
 
-use super::{runnable, runs};
+use super::{problems, runnable, runs};
 use crate::context::ApiContext;
 use crate::http::owners;
 
@@ -39,8 +39,8 @@ pub(super) async fn whole(
     let cannot_run = cannot_run
         .or_else(|| lack_of_room().map(|why| unsatisfiable(format!("it can make no job now: {why}"))));
     let warning = cannot_run.as_ref().map(|warning| warning.text.clone());
-    let warnings = warnings(view, schedule, cannot_run);
-    let mut shown = api::Schedule { warning, warnings, ..with_runs(context, view, schedule).await };
+    let mut shown = api::Schedule { warning, ..with_runs(context, view, schedule).await };
+    shown.warnings.splice(..0, warnings(view, schedule, cannot_run));
     add_definition(&mut shown, caller, schedule);
     shown
 }
@@ -66,7 +66,6 @@ fn warnings(view: &NodeView, schedule: &Schedule, cannot_run: Option<api::Warnin
             counts.add(job.extensions.warnings.iter().cloned());
         }
         counts.add(cannot_run);
-        counts.add(crate::cluster::skipped::warning(&view.ledger, schedule));
     }
     counts.finish()
 }
@@ -97,6 +96,11 @@ pub(super) async fn listed(context: &ApiContext, view: &NodeView, schedule: &Sch
         Some(job) => Some(last_job(context, view, job).await),
         None => None,
     };
+    let mut warnings = Vec::new();
+    // Older nodes refuse a schedule that is sent back with warnings.
+    if view.ledger.level() >= protocol::warning::LEVEL {
+        warnings = problems::of_one(context, view, schedule).await;
+    }
     api::Schedule {
         name: spec.name.clone(),
         cron: spec.cron.clone(),
@@ -118,7 +122,7 @@ pub(super) async fn listed(context: &ApiContext, view: &NodeView, schedule: &Sch
         submitter_is_isolated: view.ledger.level() >= protocol::people::OWN_LEVEL
             && context.node.settings.security.has_role_own(&spec.job.submitter),
         warning: None,
-        warnings: Vec::new(),
+        warnings,
     }
 }
 

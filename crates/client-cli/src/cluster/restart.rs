@@ -10,7 +10,6 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::nodes::{node_path, state};
-use super::status;
 use crate::client::{self, Client};
 use crate::exit::{Exit, Failure, Outcome};
 use crate::output::{self, safe};
@@ -110,8 +109,8 @@ async fn warn_of_differences(client: &Client) {
     while let Ok(status) = client.get::<Status>("/api/v1/status").await {
         let is_complete = status.level < shared_settings::LEVEL || !status.nodes.iter().any(is_awaited);
         if is_complete || Instant::now() >= deadline {
-            for line in status::differences(&status) {
-                warnings::warn(WarningCode::SettingsDiffer, line);
+            for problem in status.differing_settings() {
+                warnings::warn(WarningCode::SettingsDiffer, problem.text);
             }
             return;
         }

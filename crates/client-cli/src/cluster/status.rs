@@ -1,9 +1,6 @@
 //! `status`: an overview of the cluster.
 
-use std::collections::BTreeMap;
-
-use api_types::{Node, Status};
-use protocol::shared_settings::RETENTION_KEYS;
+use api_types::{ClusterProblem, NO_MAJORITY, Status, Warning};
 
 use crate::client::Client;
 use crate::cluster::nodes;
@@ -21,7 +18,7 @@ pub(crate) async fn run(client: &Client) -> Outcome {
             status.jobs.iter().map(|(state, count)| format!("{count} {state}")).collect();
         output::line(&safe(&format!("jobs: {}", counts.join(", "))))
     })?;
-    warnings::print(&status.warnings);
+    warnings::print(&warnings_of(&status));
     Ok(if has_leader(&status) { Exit::Ok } else { Exit::NoQuorum })
 }
 
@@ -29,45 +26,19 @@ pub(crate) fn has_leader(status: &Status) -> bool {
     status.leader.is_some() && status.quorum
 }
 
-/// Names the nodes that run programs without isolation, if there are any.
-pub(crate) fn unisolated(nodes: &[Node]) -> Option<String> {
-    let is_program = |class: &String| !protocol::BUILT_IN_CLASSES.contains(&class.as_str());
-    let open =
-        nodes.iter().filter(|node| !node.isolates && node.slots > 0 && node.classes.iter().any(is_program));
-    let names: Vec<&str> = open.map(|node| node.name.as_str()).collect();
-    some_names(&names)
+fn problems(status: &Status) -> Vec<ClusterProblem> {
+    status.problems(system::clock::wall_ms(), |time| output::local_time(Some(&time.to_string())))
 }
 
-/// The first names, if there are any.
-fn some_names(names: &[&str]) -> Option<String> {
-    const NAMED: usize = 5;
-    match names.len() {
-        0 => None,
-        1..=NAMED => Some(names.join(", ")),
-        count => Some(format!("{} and {} more", names[..NAMED].join(", "), count - NAMED)),
-    }
-}
-
-/// A line for each setting that must be equal on all nodes, and is not.
-pub(crate) fn differences(status: &Status) -> Vec<String> {
-    let mut by_key: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    by_key.insert("limits", status.other_limits.iter().map(String::as_str).collect());
-    for node in &status.nodes {
-        for key in node.other_settings.iter().flatten() {
-            by_key.entry(key).or_default().push(&node.name);
+/// The problems that are printed as warnings.
+fn warnings_of(status: &Status) -> Vec<Warning> {
+    let mut warnings = Vec::new();
+    for problem in problems(status) {
+        if problem.is_warning {
+            warnings.push(Warning { text: problem.with_advice(), code: problem.code, ..Warning::default() });
         }
     }
-    let mut lines = Vec::new();
-    for (key, names) in by_key {
-        let Some(names) = some_names(&names) else { continue };
-        let effect = if RETENTION_KEYS.contains(&key) {
-            "the highest value applies"
-        } else {
-            "a new leader applies its own"
-        };
-        lines.push(format!("the setting {key} differs from the leader's on {names}: {effect}"));
-    }
-    lines
+    warnings
 }
 
 /// Who leads, and what keeps jobs from being accepted or run, or may soon.
@@ -99,40 +70,11 @@ pub(crate) fn lines(status: &Status) -> Vec<String> {
             );
         }
     }
-    if !status.open {
-        let (voters, expected) = (status.voters, cell(status.expected_voters));
-        lines.push(format!(
-            "no jobs are accepted until enough voters have been in sync: {voters} of {expected} are there (--expect)"
-        ));
-    }
-    if !status.outdated.is_empty() {
-        lines.push(format!("nodes with an older version, or silent: {}", status.outdated.join(", ")));
-    }
-    lines.extend(differences(status));
-    lines.extend(status.refuses_jobs.iter().map(|why| format!("new jobs are refused: {why}")));
-    for node in &status.nodes {
-        let name = &node.name;
-        lines.extend(node.disk_error.iter().map(|why| format!("{name} cannot write to its disk: {why}")));
-        if let Some(time) = &node.certificate_expires_at {
-            let is_past = time.parse().is_ok_and(|time: jiff::Timestamp| time < jiff::Timestamp::now());
-            let verb = if is_past { "expired" } else { "expires" };
-            lines.push(format!("the certificate of {name} {verb} on {}", output::local_time(Some(time))));
+    for problem in problems(status) {
+        // The lines above have said that there is no majority.
+        if !problem.is_warning && problem.code != NO_MAJORITY {
+            lines.push(problem.text);
         }
-        if node.alive && node.disk_nearly_full {
-            let (free, total) = (node.disk_free_bytes >> 20, node.disk_total_bytes >> 20);
-            lines.push(format!("the disk of {name} is nearly full: {free} MiB free of {total} MiB"));
-        }
-        lines.extend(
-            node.lacks
-                .iter()
-                .filter(|_| node.alive)
-                .map(|lacks| format!("{name} takes no jobs: it lacks {lacks}")),
-        );
-    }
-    if status.nodes.iter().any(|node| node.isolates) {
-        lines.extend(unisolated(&status.nodes).map(|names| {
-format!("jobs are not isolated on {names}, and can read the tokens and keys of the whole cluster there; set isolation.enabled")
-}));
     }
     if status.could_have_five_voters() {
         lines.push(format!(

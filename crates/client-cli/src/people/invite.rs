@@ -8,7 +8,6 @@ use protocol::WarningCode;
 
 use crate::client::{self, Client, PATIENCE, encoded};
 use crate::cluster::nodes;
-use crate::cluster::status::unisolated;
 use crate::exit::{Failure, Outcome};
 use crate::output::{self, cell, local_time, quoted, row, safe};
 use crate::warnings;
@@ -85,7 +84,7 @@ async fn isolation_warning(client: &Client, made: &Invitation) -> Option<String>
         return None;
     };
     let nodes = nodes::reported(client).await.ok()?;
-    let names = unisolated(&nodes)?;
+    let names = api_types::unisolated(&nodes)?;
     let consequence = if role == "submit" {
         format!(
             "are not isolated on {names}: they can read the admin token, the keys and the files of all other jobs"

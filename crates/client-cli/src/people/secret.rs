@@ -71,7 +71,7 @@ pub(crate) async fn run(client: &Client, command: SecretCommand) -> Outcome {
         }
         SecretCommand::Set(secret) => {
             let path = secret.path()?;
-            let value = read_value(&secret.name)
+            let value = read_value(&format!("the value of {}", secret.name))
                 .map_err(|error| Failure::usage(format!("reading the value: {error}")))?;
             let body = api_types::to_json(&SecretFields { value });
             let exit = change(client, ApiRequest::put(&path).body(&body), "set").await?;
@@ -105,13 +105,13 @@ async fn change(client: &Client, request: ApiRequest<'_>, done: &str) -> Outcome
 }
 
 /// Reads standard input, or one line of a terminal without showing it. Line ends at the end are no part of the value, as in `$(cat)`.
-fn read_value(name: &str) -> io::Result<String> {
+pub(crate) fn read_value(what: &str) -> io::Result<String> {
     let (mut input, mut bytes) = (io::stdin().lock().take(INPUT_BYTES as u64 + 1), Vec::new());
     if let Ok(modes) = termios::tcgetattr(io::stdin()) {
         let mut hidden = modes.clone();
         hidden.local_modes.remove(LocalModes::ECHO);
         termios::tcsetattr(io::stdin(), OptionalActions::Now, &hidden)?;
-        output::print_notice(&format!("type the value of {name} as one line; it is not shown"));
+        output::print_notice(&format!("type {what} as one line; it is not shown"));
         let read = input.read_until(b'\n', &mut bytes);
         let has_more = rustix::io::ioctl_fionread(io::stdin()).is_ok_and(|left| left > 0);
         // Further pasted lines must not reach the shell.

@@ -72,7 +72,9 @@ impl SecretsKey {
         self.decrypt(name, ciphertext).is_some()
     }
 
-    fn decrypt(&self, name: &SecretName, ciphertext: &[u8]) -> Option<String> {
+    /// Returns `None` if no line of the key fits.
+    #[must_use]
+    pub fn decrypt(&self, name: &SecretName, ciphertext: &[u8]) -> Option<String> {
         let ((nonce, msg), aad) = (ciphertext.split_first_chunk::<NONCE_BYTES>()?, &codec::encode(name));
         let mut ciphers = self.0.iter().map(|key| XChaCha20Poly1305::new(key.into()));
         String::from_utf8(ciphers.find_map(|cipher| cipher.decrypt(nonce.into(), Payload { msg, aad }).ok())?)

@@ -24,6 +24,15 @@ pub const ALL_BYTES: usize = 64 << 20;
 /// Header of a node with the [`SecretName::digest`] of each secret that it cannot decrypt.
 pub const LACKS_SECRET_HEADER: &str = "lacks-secret";
 
+/// The level of a cluster from which on it stores and sends alerts.
+pub const ALERTS_LEVEL: u16 = 6;
+/// The cluster's own secret with the receivers of alerts.
+pub const ALERTS: &str = "UNDERSTUDY_ALERTS";
+/// The cluster's own secret with the alerts that are open or not delivered yet.
+pub const ALERT_RECORD: &str = "UNDERSTUDY_ALERT_RECORD";
+/// Begins the names that users can neither set nor give to a job.
+const RESERVED_PREFIX: &str = "UNDERSTUDY_";
+
 /// Identifies a secret.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SecretName {
@@ -38,6 +47,18 @@ impl SecretName {
     #[must_use]
     pub fn new(owner: &str, name: &str) -> Self {
         Self { owner: owner.into(), name: name.into() }
+    }
+
+    /// The name of one of the cluster's own secrets. No token has the name of their owner.
+    #[must_use]
+    pub fn of_cluster(name: &str) -> Self {
+        Self::new(":cluster", name)
+    }
+
+    /// Whether it is one of the cluster's own, which no list shows.
+    #[must_use]
+    pub fn is_of_cluster(&self) -> bool {
+        self.name.starts_with(RESERVED_PREFIX)
     }
 
     /// Stands for the name where everybody can read it.
@@ -85,7 +106,7 @@ pub fn check_name(name: &str) -> Result<(), String> {
             "must be the name of a variable, such as DB_PASSWORD: up to {NAME_BYTES} letters, digits and _"
         ));
     }
-    if name.starts_with("UNDERSTUDY_") {
+    if name.starts_with(RESERVED_PREFIX) {
         return Err("must not begin with UNDERSTUDY_".into());
     }
     Ok(())

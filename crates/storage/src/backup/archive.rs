@@ -189,7 +189,15 @@ impl BackupReader {
         match (self.head, self.totals, self.checked_bytes) {
             (Some(head), Some(totals), Some(checked)) if bytes >= checked + END_BYTES as u64 => {
                 let (people, invitations) = Default::default();
-                Ok(BackupSummary { head, totals, bytes, prevented: None, people, invitations })
+                Ok(BackupSummary {
+                    head,
+                    totals,
+                    bytes,
+                    prevented: None,
+                    people,
+                    invitations,
+                    had_alerts: false,
+                })
             }
             _ if bytes == 0 => Err(BackupError::Empty),
             _ if self.offset == 0 => Err(foreign(&self.buffer).unwrap_or(BackupError::Incomplete(bytes))),

@@ -9,7 +9,8 @@ use std::path::Path;
 use consensus::{PeerId, SnapshotMeta};
 use master::{Ledger, LedgerBuilder};
 use protocol::limits::FORGET_JOBS;
-use protocol::{Boot, ClusterChange, ClusterId, Command, CommandBatch, FileSum, NodeId};
+use protocol::secret::{ALERTS, SecretChange, SecretName};
+use protocol::{Boot, ClusterChange, ClusterId, Command, CommandBatch, FileSum, ForwardId, NodeId};
 use system::clock::wall_ms;
 use system::{random_u64, random_u128};
 
@@ -76,6 +77,8 @@ pub fn restore(backup: impl Read, beside: Option<&Path>, data: &Path) -> Result<
     let (preventing, prevented) = prevent_repeats(&ledger, wall_ms);
     let mut commands = first_commands(&ledger, &summary, epoch);
     commands.extend(preventing);
+    let had_alerts = ledger.secret(&SecretName::of_cluster(ALERTS)).is_some();
+    remove_alerts(&ledger, epoch, &mut commands);
     let entry = CommandBatch { clock_ms: ledger.clock_ms(), wall_ms, term, commands };
     let last = apply(&mut ledger, index, &entry);
     runtime.block_on(history.complete(vec![held, last], cluster))?;
@@ -90,7 +93,18 @@ pub fn restore(backup: impl Read, beside: Option<&Path>, data: &Path) -> Result<
     files.keep();
     let people = ledger.people().persons.clone();
     let invitations = ledger.people().invitations.clone();
-    Ok(BackupSummary { prevented: Some(prevented), people, invitations, ..summary })
+    Ok(BackupSummary { prevented: Some(prevented), people, invitations, had_alerts, ..summary })
+}
+
+/// A trial of a backup must neither alarm anybody, nor feed the heartbeat of the real cluster.
+fn remove_alerts(ledger: &Ledger, epoch: u32, commands: &mut Vec<Command>) {
+    for (name, _) in ledger.secrets().filter(|(name, _)| name.is_of_cluster()) {
+        // The numbers follow those of `prevent_repeats`.
+        let number = commands.len() as u64 + 1;
+        let origin = ForwardId { gateway: NodeId(0), boot: Boot(epoch.into()), number, floor: number };
+        commands
+            .push(Command::Secret { change: SecretChange { name: name.clone(), ciphertext: None }, origin });
+    }
 }
 
 /// The commands that begin the new cluster. Every level has them.
@@ -137,6 +151,6 @@ fn read(
     let mut summary = reader.finish()?;
     summary.totals.missing_files = files.complete(&named, beside)?;
     let ledger = builder.finish()?;
-    summary.head.secrets = ledger.secrets().count() as u64;
+    summary.head.secrets = ledger.user_secrets().count() as u64;
     Ok((summary, ledger))
 }

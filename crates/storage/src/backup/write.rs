@@ -58,7 +58,7 @@ pub async fn write_backup(
     out: mpsc::Sender<Bytes>,
 ) -> Result<(), BackupError> {
     let BackupSource { ledger, history, cluster, node, index, term, files, store, secrets_key_file } = source;
-    let secrets = ledger.secrets().count() as u64;
+    let secrets = ledger.user_secrets().count() as u64;
     let send = |bytes| send(&out, bytes);
     let (mut encoder, first) = BackupEncoder::new(&BackupHead {
         format: if files.is_empty() { FORMAT - 1 } else { FORMAT },

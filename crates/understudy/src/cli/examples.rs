@@ -102,6 +102,23 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
     ),
     ("schedule resume", &["understudy schedule resume disks"]),
     ("schedule remove", &["understudy schedule remove disks"]),
+    (
+        "alert",
+        &[
+            "understudy alert set --mail ops@example.org --smtp smtp://mail.example.org",
+            "understudy alert test",
+        ],
+    ),
+    (
+        "alert set",
+        &[
+            "understudy alert set --webhook https://hooks.slack.com/x --webhook-form slack",
+            "understudy alert set --mail ops@example.org --smtp smtps://me@example.org",
+        ],
+    ),
+    ("alert test", &["understudy alert test"]),
+    ("alert show", &["understudy alert show"]),
+    ("alert remove", &["understudy alert remove heartbeat"]),
     ("webhook", &["understudy webhook test https://hooks.example.org/x"]),
     ("webhook test", &["understudy webhook test https://hooks.example.org/x --webhook-form slack"]),
     ("up", &["understudy up", "understudy up --workers 2 --dir ./cluster"]),

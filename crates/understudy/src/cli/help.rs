@@ -20,8 +20,8 @@ pub(super) const COMMANDS: [(&str, &[&str]); 5] = [
     (
         "Cluster",
         &[
-            "up", "status", "top", "nodes", "usage", "logs", "health", "drain", "undrain", "restart",
-            "transfer", "forget", "stop", "resume", "say",
+            "up", "status", "top", "nodes", "usage", "logs", "health", "alert", "drain", "undrain",
+            "restart", "transfer", "forget", "stop", "resume", "say",
         ],
     ),
     ("Machines and people", &["init", "join", "invite", "login", "logout", "people"]),

@@ -82,6 +82,7 @@ fn client_subcommand(name: &str) -> Option<clap::Command> {
         "webhook" => with_subcommands("webhook", Client::Webhook),
         "invite" => with_flags("invite", Client::Invite),
         "people" => with_subcommands("people", Client::People),
+        "alert" => with_subcommands("alert", Client::Alert),
         "secret" => with_subcommands("secret", Client::Secret),
         "status" => with_flags("status", Client::Status),
         "top" => with_flags("top", Client::Top),

@@ -341,6 +341,12 @@ rows! {
     WEBHOOK_PAGES: Option<String> = setting("webhooks.pages").flag(WEBHOOKS, "webhook-pages", "URL")
         .check_if_set(webhooks::pages);
 
+    /// For how long a problem must last, or be over, before an alert says so: `1s` to `1h` [default: 1m]
+    ///
+    /// The heartbeat address is called at the same interval.
+    ALERT_DELAY: u64 = setting("alerts.delay")
+        .check_if_set(duration(1_000..=3_600_000, "from 1s to 1h")).default(60_000);
+
     /// Allow `understudy stop`, which simulates a crash
     CHAOS: bool = setting("chaos.enabled").flag(ACCESS, "chaos", "true|false").default(false);
 

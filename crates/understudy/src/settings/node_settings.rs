@@ -138,6 +138,7 @@ fn build(flags: &NodeFlags, values: &Values, role: Role, is_set_up: bool) -> Res
         security: super::services::security(values, hosts, !join.is_empty())?,
         shared_toml: super::written::shared(values)?.to_toml(),
         replace_after_ms: replace_after(values, election_ms)?,
+        alert_delay_ms: values.get(&row::ALERT_DELAY)?,
         name: values.get(&row::NAME)?,
         data: values.get(&row::DATA)?,
         recodex: recodex::build(values, &listen_host)?,

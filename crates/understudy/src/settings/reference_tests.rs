@@ -16,7 +16,7 @@ const ABOUT_SHARED: &str = "Where a key is marked with †, the leader's value a
     every node the same. `understudy status` names the settings that differ.";
 
 /// What the rows of a table do not say.
-const NOTES: [(&str, &str); 8] = [
+const NOTES: [(&str, &str); 9] = [
     ("isolation", "See [Isolation](../isolation.md)."),
     ("limits", "See [Limits for each person](../limits.md)."),
     ("lab", "For [ZeroMQ clients and workers](../zeromq.md)."),
@@ -33,6 +33,7 @@ const NOTES: [(&str, &str); 8] = [
     ),
     ("files", "See [Files](../files.md)."),
     ("webhooks", "See [Webhooks](../webhooks.md)."),
+    ("alerts", "See [Alerts](../alerts.md)."),
 ];
 
 /// The rows without those that only tests use.

@@ -24,11 +24,12 @@ const COMMON: &str = "Common parameters";
 const COMMON_USES: usize = 5;
 
 /// The sections of requests, each with the beginnings of its paths. The first that fits counts.
-const TOPICS: [(&str, &[&str]); 9] = [
+const TOPICS: [(&str, &[&str]); 10] = [
     ("Jobs", &["/api/v1/jobs", "/api/v1/failures", "/run/"]),
     ("Batches and pipelines", &["/api/v1/batches", "/api/v1/pipelines"]),
     ("Schedules", &["/api/v1/schedule"]),
     ("Stored files", &["/api/v1/file"]),
+    ("Receivers of alerts", &["/api/v1/alerts"]),
     ("People and secrets", &["/api/v1/self", "/api/v1/secrets", "/api/v1/people", "/api/v1/invitations"]),
     ("Events", &["/api/v1/events", "/api/v1/views", "/api/v1/messages", "/api/v1/webhooks"]),
     ("Log lines", &["/api/v1/logs", "/logging"]),

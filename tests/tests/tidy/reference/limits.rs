@@ -118,6 +118,11 @@ const SECTIONS: &[(&str, &[Limit])] = &[
         Limit("Their size", PROTOCOL, "OWED_CALLS_BYTES", "The oldest is dropped"),
         Limit("Time for which a call is repeated", PROTOCOL, "CALL_AGE_MS", "It is dropped"),
     ]),
+    ("Alerts", &[
+        Limit("Mail addresses", "crates/api/src/alerts/mail.rs", "MAIL_ADDRESSES", ""),
+        Limit("Open alerts with one code", "crates/api/src/alerts/tracker.rs", "OPEN_ALERTS", "One more says so, and the others wait"),
+        Limit("Alerts that are not delivered yet", "crates/api/src/alerts/record.rs", "PENDING_ALERTS", "The oldest is dropped"),
+    ]),
     ("People and secrets", &[
         Limit("People", PEOPLE, "PEOPLE", ""),
         Limit("Tokens of a person", PEOPLE, "PERSON_TOKENS", "A new one replaces the oldest"),

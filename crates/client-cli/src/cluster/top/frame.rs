@@ -112,6 +112,7 @@ impl View<'_> {
             let is_good = at == 0 && status::has_leader(status);
             Line::new(if is_good { Style::Heading } else { Style::Problem }, text)
         }));
+        // The table shows the nodes that are down, and a line for each would push it off the screen.
         for warning in status.warnings.iter().filter(|warning| !crate::warnings::is_silenced(&warning.code)) {
             lines.push(Line::new(Style::Problem, &format!("warning: {} [{}]", warning.text, warning.code)));
         }

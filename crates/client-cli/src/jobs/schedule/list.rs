@@ -12,6 +12,8 @@ use crate::output::{self, cell, row};
 
 /// Longest command in the list, in characters.
 const COMMAND_CHARS: usize = 60;
+/// Most schedules whose warnings are printed.
+const WARNED_SCHEDULES: usize = 10;
 
 /// All schedules, or those of one submitter.
 pub(crate) async fn read_all(
@@ -76,6 +78,17 @@ pub(super) async fn run(client: &Client, submitter: Option<&str>) -> Outcome {
         row.extend(row![cell(command(schedule)).chars().take(COMMAND_CHARS).collect::<String>()]);
     }
     output::table_with_states(&rows, 4)?;
+    let stalled: Vec<_> = all.iter().filter(|schedule| !schedule.warnings.is_empty()).collect();
+    for schedule in stalled.iter().take(WARNED_SCHEDULES) {
+        crate::warnings::print(&schedule.warnings);
+    }
+    if stalled.len() > WARNED_SCHEDULES {
+        let text = format!(
+            "{} schedules in all are held up; `understudy schedule show NAME` says why",
+            stalled.len()
+        );
+        crate::warnings::warn(protocol::WarningCode::ScheduleWaits, text);
+    }
     if all.is_empty() && submitter.is_none() {
         crate::notes::print("no schedules; try: understudy schedule add '30 2 * * *' -- ./backup");
     }

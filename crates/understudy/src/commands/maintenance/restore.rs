@@ -192,6 +192,11 @@ pub(crate) fn into_folder(backup: &Path, data: &Path) -> Result<BackupSummary, F
     }
     restored.prevented.iter().for_each(report_prevented);
     report_access(&restored);
+    if restored.had_alerts {
+        output::print_notice(
+            "warning: alerts are off in the restored cluster; to turn them on: understudy alert set",
+        );
+    }
     Ok(restored)
 }
 

@@ -29,6 +29,13 @@ pub(crate) fn find(source: &Path, data: &Path, named: Option<&Path>) -> Result<O
     if let Some((file, _)) = &best {
         output::print_notice(&format!("took the key of secrets from {}", file.display()));
     }
+    // `status` warns of the addresses for alerts.
+    let mut unusable = 0;
+    for (name, secret) in ledger.user_secrets() {
+        if best.as_ref().is_none_or(|(_, key)| !key.decrypts(name, &secret.ciphertext)) {
+            unusable += 1;
+        }
+    }
     if unusable > 0 {
         let tried = match named {
             Some(file) => format!("in {}", file.display()),
@@ -39,7 +46,7 @@ pub(crate) fn find(source: &Path, data: &Path, named: Option<&Path>) -> Result<O
             format!(
                 "the key for {} of the old cluster is not {tried}, so jobs with these wait; add the old key as a line to the new cluster's {FILE} \
                  before other nodes join, or set again what `understudy secret list` marks",
-                text::counted(unusable as u64, "secret")
+                text::counted(unusable, "secret")
             ),
         );
     }

@@ -155,6 +155,7 @@ pub(super) async fn tell(
             );
         }
         let _ = writeln!(text, "To add a person, run this here:\n  {sudo}understudy invite --user NAME");
+        let _ = writeln!(text, "To hear of problems by chat or mail, see: understudy alert set --help");
     }
     if set_up == SetUp::Temporary {
         text.push_str("\nThe node runs until Ctrl-C. The same command starts another one.\n");

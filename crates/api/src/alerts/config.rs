@@ -1,0 +1,97 @@
+//! Checks what the admin has set. No error repeats an address, because it may hold a secret.
+
+use std::sync::Arc;
+
+use api_types::{AlertFields, PROBLEM_CODES};
+use http_service::{Problem, ProblemKind};
+use master::Ledger;
+use protocol::Webhook;
+use protocol::secret::ALERTS;
+use protocol::submit::parse_webhooks;
+use serde_json::Value;
+
+use super::mail::Mail;
+use super::message::TEMPLATE_NAMES;
+use super::receiver::Receiver;
+use super::store;
+use crate::context::ApiContext;
+
+#[derive(Default)]
+pub(super) struct Config {
+    /// Empty while alerts are off.
+    pub(super) receivers: Vec<Receiver>,
+    pub(super) ignore: Vec<String>,
+}
+
+impl Config {
+    pub(super) async fn read(context: &ApiContext, ledger: &Ledger) -> Result<Self, Problem> {
+        Self::parse(&store::read(context, ledger, ALERTS).await?)
+    }
+
+    pub(super) fn parse(fields: &AlertFields) -> Result<Self, Problem> {
+        let mut receivers = Vec::new();
+        if let Some(value) = &fields.webhook {
+            receivers.push(Receiver::Webhook(webhook("webhook", value)?));
+        }
+        for mail in Mail::parse_all(fields)? {
+            receivers.push(Receiver::Mail(Arc::new(mail)));
+        }
+        if let Some(url) = &fields.heartbeat {
+            receivers.push(Receiver::Heartbeat(webhook("heartbeat", &url.as_str().into())?));
+        }
+        let ignore = fields.ignore.clone().unwrap_or_default();
+        for entry in &ignore {
+            let code = entry.split(':').next().unwrap_or_default();
+            if !PROBLEM_CODES.contains(&code) {
+                let rule = format!(
+                    "must be CODE or CODE:NAME, with one of these codes: {}",
+                    PROBLEM_CODES.join(", ")
+                );
+                return Err(Problem::invalid("ignore", rule));
+            }
+        }
+        Ok(Self { receivers, ignore })
+    }
+
+    pub(super) fn ignores(&self, code: &str, subject: &str) -> bool {
+        self.ignore.iter().any(|entry| entry == code || entry.split_once(':') == Some((code, subject)))
+    }
+}
+
+fn webhook(field: &str, value: &Value) -> Result<Arc<Webhook>, Problem> {
+    let webhooks = parse_webhooks(value, TEMPLATE_NAMES).map_err(|mut errors| {
+        for error in &mut errors {
+            error.field = error.field.replacen("webhook", field, 1);
+        }
+        Problem::fields(ProblemKind::Invalid, errors)
+    })?;
+    match webhooks.as_slice() {
+        [one] if one.on.is_empty() => Ok(Arc::clone(one)),
+        _ => Err(Problem::invalid(field, "must be one address, without `on`")),
+    }
+}
+
+/// Keeps the stored fields that are not given.
+pub(super) fn merge(stored: AlertFields, given: AlertFields) -> AlertFields {
+    // Another server must not get the old password.
+    let old_password = stored.password.filter(|_| given.smtp.is_none());
+    AlertFields {
+        webhook: given.webhook.or(stored.webhook),
+        mail: given.mail.or(stored.mail),
+        smtp: given.smtp.or(stored.smtp),
+        password: given.password.or(old_password),
+        from: given.from.or(stored.from),
+        heartbeat: given.heartbeat.or(stored.heartbeat),
+        ignore: given.ignore.or(stored.ignore),
+    }
+}
+
+pub(super) fn without(stored: AlertFields, part: &str) -> Result<AlertFields, Problem> {
+    match part {
+        "webhook" => Ok(AlertFields { webhook: None, ..stored }),
+        "mail" => Ok(AlertFields { mail: None, smtp: None, password: None, from: None, ..stored }),
+        "heartbeat" => Ok(AlertFields { heartbeat: None, ..stored }),
+        "ignore" => Ok(AlertFields { ignore: None, ..stored }),
+        _ => Err(Problem::invalid("only", "must be webhook, mail, heartbeat or ignore")),
+    }
+}

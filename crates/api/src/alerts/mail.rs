@@ -1,0 +1,157 @@
+//! Sends a message over SMTP.
+
+use api_types::AlertFields;
+use http_service::Problem;
+use lettre::message::header::{ContentType, HeaderName, HeaderValue};
+use lettre::transport::smtp::authentication::Credentials;
+use lettre::transport::smtp::client::{Tls, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
+use lettre::transport::smtp::{SMTP_PORT, SUBMISSION_PORT, SUBMISSIONS_PORT};
+use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Tokio1Executor};
+use node::webhooks::AllowList;
+use percent_encoding::percent_decode_str;
+use reqwest::Url;
+
+use super::message::Message;
+
+/// Most mail addresses.
+const MAIL_ADDRESSES: usize = 10;
+
+type SendError = Box<dyn std::error::Error + Send + Sync>;
+
+/// One recipient. Each gets a mail of its own, so that a refused address holds up no other.
+pub(super) struct Mail {
+    pub(super) to: Address,
+    pub(super) from: Address,
+    /// Has the user, and always a port.
+    pub(super) server: Url,
+    pub(super) password: Option<String>,
+}
+
+impl Mail {
+    pub(super) fn parse_all(fields: &AlertFields) -> Result<Vec<Self>, Problem> {
+        let recipients = fields.mail.as_deref().unwrap_or_default();
+        let Some(first) = recipients.first() else {
+            if fields.smtp.is_some() || fields.from.is_some() || fields.password.is_some() {
+                return Err(Problem::invalid("mail", "must name who gets the mail"));
+            }
+            return Ok(Vec::new());
+        };
+        if recipients.len() > MAIL_ADDRESSES {
+            return Err(Problem::invalid("mail", format!("takes at most {MAIL_ADDRESSES} addresses")));
+        }
+        let server = parse_server(fields.smtp.as_deref().unwrap_or_default())?;
+        let password = fields.password.clone().filter(|password| !password.is_empty());
+        if server.username().is_empty() != password.is_none() {
+            return Err(Problem::invalid("smtp", "needs both a user and a password, or neither"));
+        }
+        let from = match &fields.from {
+            Some(from) => parse_address("from", from)?,
+            None => parse_address("mail", first)?,
+        };
+        let mut all: Vec<Self> = Vec::new();
+        for recipient in recipients {
+            let to = parse_address("mail", recipient)?;
+            if all.iter().all(|other| other.to != to) {
+                all.push(Self { to, from: from.clone(), server: server.clone(), password: password.clone() });
+            }
+        }
+        Ok(all)
+    }
+
+    pub(super) async fn send(&self, allow: &AllowList, message: &Message) -> Result<(), String> {
+        let Err(error) = self.try_send(allow, message).await else { return Ok(()) };
+        let mut text = error.to_string().trim_start_matches("Connection error: ").to_string();
+        // The error quotes the server, which may repeat what it was sent.
+        if let Some(password) = &self.password {
+            text = text.replace(password, "***");
+        }
+        // The errors of TLS arrive only as text.
+        if text.contains("invalid peer certificate") {
+            text += "; a private authority must be known to the machine, or be in the node's SSL_CERT_FILE";
+        } else if text.contains("InvalidContentType") {
+            text += "; for a port with STARTTLS, write smtp://";
+        }
+        Err(text)
+    }
+
+    async fn try_send(&self, allow: &AllowList, message: &Message) -> Result<(), SendError> {
+        allow.check(self.server.as_str())?;
+        let host = self.server.host_str().unwrap_or_default().trim_matches(['[', ']']).to_string();
+        let port = self.server.port().unwrap_or_default();
+        let mut target = host.clone();
+        if *allow != AllowList::everything() {
+            // The connection goes to the address that was checked.
+            let mut found = tokio::net::lookup_host((host.as_str(), port)).await?;
+            let allowed = found.find(|address| allow.may_connect(address.ip()));
+            target = allowed.ok_or("not allowed: add its network to [webhooks] allow")?.ip().to_string();
+        }
+        let hello = ClientId::Domain(system::machine::host_name());
+        let mut builder =
+            AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(target).port(port).hello_name(hello);
+        if is_encrypted(&self.server) {
+            // This reads the machine's certificates.
+            let tls = tokio::task::spawn_blocking(|| TlsParameters::new(host)).await??;
+            builder = builder.tls(if self.server.scheme() == "smtps" {
+                Tls::Wrapper(tls)
+            } else {
+                Tls::Required(tls)
+            });
+        }
+        if let Some(password) = &self.password {
+            let user = percent_decode_str(self.server.username()).decode_utf8_lossy();
+            builder = builder.credentials(Credentials::new(user.into(), password.clone()));
+        }
+        builder.build::<Tokio1Executor>().send(self.compose(message)?).await?;
+        Ok(())
+    }
+
+    pub(super) fn compose(&self, message: &Message) -> Result<lettre::Message, SendError> {
+        // This header keeps out-of-office replies away.
+        let automatic =
+            HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".into());
+        let builder = lettre::Message::builder()
+            .from(self.from.clone().into())
+            .to(self.to.clone().into())
+            .subject(format!("[Understudy] {}", message.summary))
+            .message_id(Some(format!("<{}@{}>", message.delivery, self.from.domain())))
+            .raw_header(automatic)
+            .header(ContentType::TEXT_PLAIN);
+        Ok(builder.body(message.mail_body())?)
+    }
+}
+
+/// A password never travels without TLS.
+fn is_encrypted(server: &Url) -> bool {
+    server.scheme() == "smtps" || !server.username().is_empty() || server.query().is_some()
+}
+
+fn parse_server(text: &str) -> Result<Url, Problem> {
+    let invalid =
+        || Problem::invalid("smtp", "must name the mail server as smtp://[USER@]HOST[:PORT], or with smtps");
+    let mut url = Url::parse(text).map_err(|_| invalid())?;
+    if url.password().is_some() {
+        return Err(Problem::invalid("smtp", "must not hold the password, which is given separately"));
+    }
+    let has_more = url.path().len() > 1 || url.fragment().is_some();
+    if has_more || url.query().is_some_and(|query| query != "tls=required") {
+        return Err(invalid());
+    }
+    if url.scheme() == "smtp" && url.port() == Some(SUBMISSIONS_PORT) {
+        return Err(Problem::invalid("smtp", "must begin with smtps:// for port 465"));
+    }
+    let usual_port = match url.scheme() {
+        "smtps" => SUBMISSIONS_PORT,
+        "smtp" if is_encrypted(&url) => SUBMISSION_PORT,
+        "smtp" => SMTP_PORT,
+        _ => return Err(invalid()),
+    };
+    url.set_port(url.port().or(Some(usual_port))).map_err(|()| invalid())?;
+    Ok(url)
+}
+
+fn parse_address(field: &str, text: &str) -> Result<Address, Problem> {
+    text.trim()
+        .parse()
+        .map_err(|_| Problem::invalid(field, "must be a mail address, such as ops@example.org"))
+}

@@ -1,0 +1,77 @@
+//! Reports a lost majority. The log takes nothing then, so the sender keeps this alert in a file, and later sends its end.
+
+use std::time::Duration;
+
+use api_types::{ClusterProblem, NO_MAJORITY};
+use node::NodeView;
+use protocol::Member;
+
+use super::config::Config;
+use super::message::Origin;
+use super::outbox::Outbox;
+use super::record::Record;
+use super::store;
+use super::tracker::Tracker;
+use crate::cluster::contacts;
+use crate::context::ApiContext;
+
+pub(super) struct MajorityAlert {
+    delay: Duration,
+    tracker: Tracker,
+    pub(super) outbox: Outbox,
+    /// What the file has.
+    saved: Option<Record>,
+}
+
+impl MajorityAlert {
+    pub(super) async fn load(context: &ApiContext, delay: Duration) -> Self {
+        let saved = store::read_file(context).await;
+        Self {
+            delay,
+            tracker: Tracker::new(delay),
+            outbox: Outbox::new(saved.clone().unwrap_or_default()),
+            saved,
+        }
+    }
+
+    pub(super) async fn check(
+        &mut self,
+        context: &ApiContext,
+        view: &NodeView,
+        config: &Config,
+        problems: Vec<ClusterProblem>,
+    ) {
+        self.outbox.update(config, self.delay).await;
+        self.tracker.observe(problems);
+        let record = &mut self.outbox.record;
+        let mut changes = self.tracker.ended(&record.open, |_| !view.has_quorum());
+        if !view.has_quorum() && is_sender(context, view, config) {
+            changes.extend(self.tracker.begun(&record.open));
+        }
+        for alert in changes {
+            // The end names both times, so a receiver that has missed the beginning needs no more.
+            record.remove_pending(|pending, _| pending.ended_at.is_none());
+            record.add(config, alert);
+        }
+        let is_ending = view.has_quorum() && !record.open.is_empty();
+        let wanted = if record.is_empty() { None } else { Some(record.clone()) };
+        // A node that was merely offline must not raise the alarm when it is back.
+        if !is_ending {
+            self.outbox.send(&context.node.settings, config, &Origin::of(context, view), None);
+        }
+        if wanted != self.saved && store::write_file(context, wanted.as_ref()).await {
+            self.saved = wanted;
+        }
+    }
+}
+
+/// Whether no replica with a lower id answers, which would report it.
+fn is_sender(context: &ApiContext, view: &NodeView, config: &Config) -> bool {
+    let goes_first = |member: &Member| {
+        member.id < view.node
+            && view.replicas.as_ref().is_none_or(|replicas| replicas.contains(&member.id))
+            && !config.ignores(NO_MAJORITY, &member.name)
+            && contacts::state(context, view, member.id).alive
+    };
+    !view.members().any(goes_first)
+}

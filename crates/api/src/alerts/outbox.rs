@@ -1,0 +1,120 @@
+//! Delivers the pending alerts of a record. Each receiver has a task of its own, so that none waits for another.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_types::Alert;
+use node::settings::Settings;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use super::config::Config;
+use super::message::{self, Message, Origin};
+use super::receiver::{Receiver, SendFailure};
+use super::record::Record;
+
+/// Time limit for a mail. A webhook has a shorter one of its own.
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Most alerts in one message, because a receiver may refuse a large one for good.
+const MESSAGE_ALERTS: usize = 50;
+/// The pause after a failure begins at this fraction of `alerts.delay`, and doubles up to this multiple of it.
+const BACKOFF_RANGE: u32 = 10;
+
+#[derive(Default)]
+pub(super) struct Outbox {
+    pub(super) record: Record,
+    /// By the id of the receiver.
+    senders: BTreeMap<String, Sender>,
+}
+
+#[derive(Default)]
+struct Sender {
+    checksum: String,
+    call: Option<JoinHandle<Result<(), SendFailure>>>,
+    /// What that call delivers.
+    alerts: Vec<Alert>,
+    backoff: Duration,
+    not_before: Option<Instant>,
+}
+
+impl Outbox {
+    pub(super) fn new(record: Record) -> Self {
+        Self { record, senders: BTreeMap::new() }
+    }
+
+    /// Takes in the admin's changes, and the results of the calls that have ended.
+    pub(super) async fn update(&mut self, config: &Config, delay: Duration) {
+        self.record.follow(config);
+        let mut before = std::mem::take(&mut self.senders);
+        for receiver in &config.receivers {
+            let id = receiver.id();
+            let checksum = receiver.checksum();
+            // A corrected address is tried at once.
+            let known = before.remove(&id).filter(|sender| sender.checksum == checksum);
+            let mut sender = known.unwrap_or(Sender { checksum, ..Sender::default() });
+            if let Some(call) = sender.call.take_if(|call| call.is_finished()) {
+                match call.await.unwrap_or_else(|error| Err(error.to_string().into())) {
+                    Ok(()) => {
+                        sender.backoff = Duration::ZERO;
+                        self.record.delivered(&id, &sender.alerts);
+                    }
+                    Err(failure) => self.failed(receiver, &mut sender, failure, delay),
+                }
+            }
+            self.senders.insert(id, sender);
+        }
+    }
+
+    fn failed(&mut self, receiver: &Receiver, sender: &mut Sender, failure: SendFailure, delay: Duration) {
+        if receiver.gets_messages() {
+            sender.backoff = (sender.backoff * 2).clamp(delay / BACKOFF_RANGE, delay * BACKOFF_RANGE);
+            sender.not_before = Some(Instant::now() + sender.backoff.max(failure.retry_after));
+        }
+        // Everybody reads the log, and the error may name the address.
+        if self.record.errors.insert(receiver.id(), failure.text).is_none() {
+            let kind = receiver.kind();
+            tracing::warn!(name: "alert", "the {kind} for alerts fails; `understudy alert show` says why");
+        }
+    }
+
+    /// Starts the calls that are due, and the heartbeat if it has an interval.
+    pub(super) fn send(
+        &mut self,
+        settings: &Arc<Settings>,
+        config: &Config,
+        origin: &Origin,
+        heartbeat: Option<Duration>,
+    ) {
+        let now = Instant::now();
+        for receiver in &config.receivers {
+            let id = receiver.id();
+            let Some(sender) = self.senders.get_mut(&id) else { continue };
+            if sender.call.is_some() || sender.not_before.is_some_and(|time| now < time) {
+                continue;
+            }
+            let mut alerts = self.record.pending_for(&id);
+            match (receiver, heartbeat) {
+                (Receiver::Heartbeat(_), Some(interval)) => sender.not_before = Some(now + interval),
+                _ if alerts.is_empty() => continue,
+                (Receiver::Webhook(hook), _) if hook.body.is_some() => {
+                    alerts.truncate(message::fitting_a_chat(&alerts))
+                }
+                _ => alerts.truncate(MESSAGE_ALERTS),
+            }
+            let message = Message::new(origin.clone(), alerts.clone());
+            let receiver = receiver.clone();
+            let settings = Arc::clone(settings);
+            sender.alerts = alerts;
+            sender.call =
+                Some(tokio::spawn(async move { receiver.send(&settings, &message, SEND_TIMEOUT).await }));
+        }
+    }
+}
+
+#[cfg(test)]
+impl Outbox {
+    pub(super) fn is_sending(&self) -> bool {
+        self.senders.values().flat_map(|sender| &sender.call).any(|call| !call.is_finished())
+    }
+}

@@ -1,0 +1,135 @@
+//! One receiver of alerts, and one call to it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_types::AlertReceiver;
+use node::settings::{Settings, WebhookSettings};
+use node::webhooks::{AfterRefusal, AllowList, CallError, WebhookClient};
+use protocol::Webhook;
+use sha2::{Digest as _, Sha256};
+
+use super::mail::Mail;
+use super::message::Message;
+
+/// Longest error of a receiver that is kept.
+const ERROR_BYTES: usize = 500;
+
+#[derive(Clone)]
+pub(super) enum Receiver {
+    Webhook(Arc<Webhook>),
+    Mail(Arc<Mail>),
+    /// Gets no messages, only a request at regular intervals.
+    Heartbeat(Arc<Webhook>),
+}
+
+pub(super) struct SendFailure {
+    pub(super) text: String,
+    /// The pause that the receiver asks for.
+    pub(super) retry_after: Duration,
+}
+
+impl From<String> for SendFailure {
+    fn from(text: String) -> Self {
+        Self { text: text::safe(text::truncated(&text, ERROR_BYTES)), retry_after: Duration::ZERO }
+    }
+}
+
+impl From<CallError> for SendFailure {
+    fn from(error: CallError) -> Self {
+        let mut failure = Self::from(error.to_string());
+        if let CallError::Refused(_, AfterRefusal::Pause(pause)) = error {
+            failure.retry_after = pause;
+        }
+        failure
+    }
+}
+
+impl Receiver {
+    pub(super) fn kind(&self) -> &'static str {
+        match self {
+            Self::Webhook(_) => "webhook",
+            Self::Mail(_) => "mail",
+            Self::Heartbeat(_) => "heartbeat",
+        }
+    }
+
+    pub(super) fn gets_messages(&self) -> bool {
+        !matches!(self, Self::Heartbeat(_))
+    }
+
+    /// Stays when an address or a password is corrected, so that the pending alerts stay too.
+    pub(super) fn id(&self) -> String {
+        match self {
+            Self::Mail(mail) => mail.to.to_string(),
+            _ => self.kind().into(),
+        }
+    }
+
+    /// Changes with every such correction.
+    pub(super) fn checksum(&self) -> String {
+        let all = match self {
+            Self::Webhook(hook) | Self::Heartbeat(hook) => format!("{} {:?}", hook.url, hook.body),
+            Self::Mail(mail) => format!("{} {} {:?}", mail.server, mail.from, mail.password),
+        };
+        format!("{:.16x}", Sha256::digest(all))
+    }
+
+    /// What an admin may see.
+    pub(super) fn shown(&self) -> AlertReceiver {
+        let address = match self {
+            Self::Webhook(hook) | Self::Heartbeat(hook) => hook.shown_url(),
+            Self::Mail(mail) => format!("{} via {}", mail.to, mail.server),
+        };
+        AlertReceiver { kind: self.kind().into(), address, ..AlertReceiver::default() }
+    }
+
+    /// What counts is the check before each call; this one lets the admin know at once.
+    pub(super) fn check_allowed(&self, settings: &Settings) -> Result<(), String> {
+        let url = match self {
+            Self::Webhook(hook) | Self::Heartbeat(hook) => hook.url.as_str(),
+            Self::Mail(mail) => mail.server.as_str(),
+        };
+        allowed(settings).check(url).map(drop)
+    }
+
+    pub(super) async fn send(
+        &self,
+        settings: &Settings,
+        message: &Message,
+        timeout: Duration,
+    ) -> Result<(), SendFailure> {
+        match tokio::time::timeout(timeout, self.call(settings, message)).await {
+            Ok(result) => result,
+            Err(_) => Err(format!("it did not answer within {} s", timeout.as_secs()).into()),
+        }
+    }
+
+    async fn call(&self, settings: &Settings, message: &Message) -> Result<(), SendFailure> {
+        match self {
+            Self::Mail(mail) => mail.send(&allowed(settings), message).await?,
+            Self::Webhook(hook) => {
+                client(settings)
+                    .await?
+                    .call(&hook.url, &message.delivery, message.webhook_body(hook))
+                    .await?;
+            }
+            Self::Heartbeat(hook) => {
+                client(settings).await?.get(&hook.url).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// An admin may name any host. Without tokens everybody is an admin, so the list for webhooks applies.
+fn allowed(settings: &Settings) -> AllowList {
+    if settings.security.tokens.is_some() { AllowList::everything() } else { settings.webhooks.allow.clone() }
+}
+
+async fn client(settings: &Settings) -> Result<WebhookClient, String> {
+    let settings = WebhookSettings { allow: allowed(settings), ..settings.webhooks.clone() };
+    // This reads the machine's certificates.
+    let made = tokio::task::spawn_blocking(move || WebhookClient::new(&settings)).await;
+    made.map_err(|error| error.to_string())?
+}

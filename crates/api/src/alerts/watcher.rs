@@ -1,0 +1,171 @@
+//! Checks the cluster on every replica. The leader sends the alerts; only a lost majority is reported without one.
+
+use std::time::Duration;
+
+use api_types::{Alert, ClusterProblem, NO_MAJORITY, Status, is_about_schedule};
+use node::NodeView;
+use protocol::WarningCode::{ScheduleFailed, ScheduleSkipped, ScheduleWaits};
+use protocol::secret::ALERT_RECORD;
+use system::clock::wall_ms;
+
+use super::config::Config;
+use super::majority::MajorityAlert;
+use super::message::Origin;
+use super::outbox::Outbox;
+use super::record::Record;
+use super::store;
+use super::tracker::Tracker;
+use crate::cluster::status;
+use crate::context::ApiContext;
+use crate::limits::APPLY_PATIENCE;
+use crate::schedules::outcomes;
+
+/// So many checks are made in `alerts.delay`, unless they would be more than [`LONGEST_INTERVAL`] apart.
+const CHECKS_PER_DELAY: u32 = 12;
+const LONGEST_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Runs until the process ends.
+pub(crate) async fn watch(context: ApiContext) {
+    let mut watcher = Watcher::new(context).await;
+    loop {
+        tokio::time::sleep(watcher.interval()).await;
+        watcher.check().await;
+    }
+}
+
+pub(super) struct Watcher {
+    context: ApiContext,
+    delay: Duration,
+    /// Followers track the problems too, so that a failover does not restart their delay.
+    problems: Tracker,
+    leadership: Option<Leadership>,
+    majority: MajorityAlert,
+    /// The receivers as last read. They are used if the key is lost, or if this node has become a worker.
+    config: Config,
+}
+
+struct Leadership {
+    term: u64,
+    outbox: Outbox,
+}
+
+impl Watcher {
+    pub(super) async fn new(context: ApiContext) -> Self {
+        let delay = Duration::from_millis(context.node.settings.alert_delay_ms);
+        let majority = MajorityAlert::load(&context, delay).await;
+        Self {
+            context,
+            delay,
+            problems: Tracker::new(delay),
+            leadership: None,
+            majority,
+            config: Config::default(),
+        }
+    }
+
+    pub(super) fn interval(&self) -> Duration {
+        LONGEST_INTERVAL.min(self.delay / CHECKS_PER_DELAY)
+    }
+
+    pub(super) async fn check(&mut self) {
+        let context = &self.context;
+        let is_worker = context.node.handle.routing.forwards();
+        if context.is_stopped() || (is_worker && self.config.receivers.is_empty()) {
+            return;
+        }
+        let Ok(view) = context.view().await else { return };
+        if is_worker || view.summary.is_some() {
+            // A former replica may still owe the end of its alert.
+            self.problems.observe(Vec::new());
+            return self.majority.check(context, &view, &self.config, Vec::new()).await;
+        }
+        match Config::read(context, &view.ledger).await {
+            Ok(config) => self.config = config,
+            // `status` warns of addresses that cannot be decrypted.
+            Err(_) if self.config.receivers.is_empty() => return,
+            Err(_) => {}
+        }
+        let leads = view.has_quorum() && view.leader == Some(view.node);
+        if self.config.receivers.is_empty() {
+            self.problems.observe(Vec::new());
+            self.leadership = None;
+            if leads {
+                // The next check tries again.
+                let _ = store::remove(context, &view.ledger, ALERT_RECORD).await;
+            }
+            return;
+        }
+        let status = status::read(context, &view, None, usize::MAX).await;
+        let problems = reportable(&status, &self.config);
+        let (majority, others) = problems.into_iter().partition(|problem| problem.code == NO_MAJORITY);
+        self.majority.check(context, &view, &self.config, majority).await;
+        // Without a leader, the state of the other nodes is out of date.
+        self.problems.observe(if view.has_quorum() { others } else { Vec::new() });
+        if leads {
+            self.lead(&view, &status).await;
+        }
+    }
+
+    async fn lead(&mut self, view: &NodeView, status: &Status) {
+        let config = &self.config;
+        let context = &self.context;
+        // A new leader may not have applied the last record of its predecessor yet.
+        let Some(newest) = context.confirmed_view(APPLY_PATIENCE).await else { return };
+        // Without the record, open alerts are sent again, which is better than silence.
+        let stored: Record = store::read(context, &newest.ledger, ALERT_RECORD).await.unwrap_or_default();
+        let mut outbox = match self.leadership.take() {
+            Some(Leadership { term, outbox }) if term == view.term => outbox,
+            _ => {
+                self.problems.postpone_ends();
+                Outbox::new(stored.clone())
+            }
+        };
+        outbox.update(config, self.delay).await;
+        let open = &outbox.record.open;
+        let mut changes = self.problems.ended(open, |alert| is_unknown(context, view, status, alert));
+        changes.extend(self.problems.begun(open));
+        for alert in changes {
+            outbox.record.add(config, alert);
+        }
+        // Storing comes first, so that the next leader knows all that was sent. If it fails, the alerts go out all the
+        // same, and the next check tries again.
+        if outbox.record != stored {
+            let _ = store::write(context, ALERT_RECORD, &outbox.record).await;
+        }
+        // While alerts cannot be delivered, the missing heartbeat raises the alarm.
+        let heartbeat = if outbox.record.is_stuck() { None } else { Some(self.delay) };
+        outbox.send(&context.node.settings, config, &Origin::of(context, view), heartbeat);
+        self.leadership = Some(Leadership { term: view.term, outbox });
+    }
+}
+
+fn reportable(status: &Status, config: &Config) -> Vec<ClusterProblem> {
+    let mut problems = status.problems(wall_ms(), str::to_string);
+    // A schedule that waits also skips its times after some hours, which is no news.
+    problems.dedup_by(|next, first| {
+        first.code == ScheduleWaits.name()
+            && next.code == ScheduleSkipped.name()
+            && first.subject == next.subject
+    });
+    problems.retain(|problem| !config.ignores(&problem.code, &problem.subject));
+    problems
+}
+
+/// Whether the problem of an alert may only be out of sight.
+fn is_unknown(context: &ApiContext, view: &NodeView, status: &Status, alert: &Alert) -> bool {
+    if is_about_schedule(&alert.code) {
+        let Some(schedule) = view.ledger.schedule(&alert.subject) else { return false };
+        let lacks_result = outcomes::known(context, &alert.subject).result.is_none();
+        // A pause repairs nothing.
+        return schedule.paused || (alert.code == ScheduleFailed.name() && lacks_result);
+    }
+    status.node_named(&alert.subject).is_some_and(|node| !node.answers())
+}
+
+#[cfg(test)]
+impl Watcher {
+    pub(super) fn is_sending(&self) -> bool {
+        self.majority.outbox.is_sending()
+            || self.leadership.as_ref().is_some_and(|leader| leader.outbox.is_sending())
+    }
+}
