@@ -14,7 +14,7 @@ const USERS: [(&str, &str); 3] = [("ops", "admin"), ("anna", "submit"), ("bert",
 const VALUE: &str = "correct-horse-battery";
 const NONE: Value = Value::Null;
 
-fn key_file() -> tempfile::NamedTempFile {
+pub(crate) fn key_file() -> tempfile::NamedTempFile {
     let file = tempfile::NamedTempFile::new().expect("a file");
     fs::write(&file, "A".repeat(43) + "=").expect("it is written");
     file

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod advice;
+mod alerts;
 mod as_typed;
 mod backup;
 mod bad_input;
