@@ -55,12 +55,12 @@ impl MajorityAlert {
         }
         let is_ending = view.has_quorum() && !record.open.is_empty();
         let wanted = if record.is_empty() { None } else { Some(record.clone()) };
+        if wanted != self.saved && store::write_file(context, wanted.as_ref()).await {
+            self.saved = wanted;
+        }
         // A node that was merely offline must not raise the alarm when it is back.
         if !is_ending {
             self.outbox.send(&context.node.settings, config, &Origin::of(context, view), None);
-        }
-        if wanted != self.saved && store::write_file(context, wanted.as_ref()).await {
-            self.saved = wanted;
         }
     }
 }
