@@ -22,7 +22,7 @@ async fn each_chat_takes_an_alert_and_a_restore_turns_alerts_off() {
     let team = Team::of(Plan::of(2).settings(&settings), &token_file(&[("ops", "admin")])).await;
     team.shell(
         "ops",
-        "understudy schedule add @yearly --max-attempts 1 -- false; understudy schedule run false",
+        "understudy schedule add @yearly --workdir / --max-attempts 1 -- false; understudy schedule run false",
     );
     let chats = Chats::start().await;
     for chat in ["slack", "teams", "discord"] {

@@ -180,6 +180,10 @@ async fn check_schedules(cluster: &Cluster, schedules: &Value) {
             assert!(found["warning"].as_str().is_some_and(|text| text.starts_with(earlier)), "{found}");
             found["warning"] = earlier.into();
         }
+        // Versions before 0.7.0 did not warn of a run that waits.
+        if let Some(warnings) = found.get_mut("warnings").and_then(Value::as_array_mut) {
+            warnings.retain(|warning| warning["code"] != "schedule-waits");
+        }
         assert!(holds(&found, shown), "{found}\n is not as it was: {shown}");
     }
 }
