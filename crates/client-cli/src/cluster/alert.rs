@@ -68,8 +68,9 @@ pub(crate) async fn run(client: &Client, command: AlertCommand) -> Outcome {
         AlertCommand::Test if read().await?.receivers.is_empty() => Err(Failure::error(OFF)),
         AlertCommand::Test => test(client).await,
         AlertCommand::Set(flags) => {
-            // The prompts come before any request, after which Ctrl-C would no longer end them.
-            let body = api_types::to_json(&flags.fields()?);
+            // Whoever may not set alerts learns that before typing a password.
+            read().await?;
+            let body = api_types::to_json(&flags.fields().await?);
             let exit = client.print(&send(client, ApiRequest::put(ALERTS).body(&body)).await?, show)?;
             notes::print("to check that messages arrive: understudy alert test");
             Ok(exit)
@@ -86,7 +87,7 @@ async fn send(client: &Client, request: ApiRequest<'_>) -> Result<Answer<Alerts>
 }
 
 impl SetFlags {
-    fn fields(self) -> Result<AlertFields, Failure> {
+    async fn fields(self) -> Result<AlertFields, Failure> {
         let template = self.body.template()?;
         if self.webhook.is_none() && !template.is_null() {
             return Err(Failure::usage("--webhook-form and --webhook-body need --webhook URL"));
@@ -102,26 +103,26 @@ impl SetFlags {
         let Self { mail, smtp, from, ignore, .. } = self;
         let mut fields = AlertFields { mail, smtp, from, ignore, ..AlertFields::default() };
         if let Some(url) = self.webhook {
-            let url = address(url, "the address of the webhook")?;
+            let url = address(url, "the address of the webhook").await?;
             self.body.warn(&url);
             fields.webhook = Some(webhook(&url, None, &template));
         }
         if let Some(url) = self.heartbeat {
-            fields.heartbeat = Some(address(url, "the heartbeat address")?);
+            fields.heartbeat = Some(address(url, "the heartbeat address").await?);
         }
         if needs_password {
-            fields.password = Some(ask("the password for the mail server")?);
+            fields.password = Some(ask("the password for the mail server").await?);
         }
         Ok(fields)
     }
 }
 
-fn address(typed: String, what: &str) -> Result<String, Failure> {
-    if typed == "-" { Ok(ask(what)?.trim().into()) } else { Ok(typed) }
+async fn address(typed: String, what: &str) -> Result<String, Failure> {
+    if typed == "-" { Ok(ask(what).await?.trim().into()) } else { Ok(typed) }
 }
 
-fn ask(what: &str) -> Result<String, Failure> {
-    match read_value(what) {
+async fn ask(what: &str) -> Result<String, Failure> {
+    match read_value(what).await {
         Ok(value) if value.is_empty() => Err(Failure::usage(format!("give {what} on standard input"))),
         Ok(value) => Ok(value),
         Err(error) => Err(Failure::usage(format!("reading {what}: {error}"))),

@@ -72,6 +72,7 @@ pub(crate) async fn run(client: &Client, command: SecretCommand) -> Outcome {
         SecretCommand::Set(secret) => {
             let path = secret.path()?;
             let value = read_value(&format!("the value of {}", secret.name))
+                .await
                 .map_err(|error| Failure::usage(format!("reading the value: {error}")))?;
             let body = api_types::to_json(&SecretFields { value });
             let exit = change(client, ApiRequest::put(&path).body(&body), "set").await?;
@@ -105,18 +106,35 @@ async fn change(client: &Client, request: ApiRequest<'_>, done: &str) -> Outcome
 }
 
 /// Reads standard input, or one line of a terminal without showing it. Line ends at the end are no part of the value, as in `$(cat)`.
-pub(crate) fn read_value(what: &str) -> io::Result<String> {
-    let (mut input, mut bytes) = (io::stdin().lock().take(INPUT_BYTES as u64 + 1), Vec::new());
-    if let Ok(modes) = termios::tcgetattr(io::stdin()) {
+pub(crate) async fn read_value(what: &str) -> io::Result<String> {
+    let terminal = termios::tcgetattr(io::stdin()).ok().map(SavedModes);
+    if let Some(SavedModes(modes)) = &terminal {
         let mut hidden = modes.clone();
         hidden.local_modes.remove(LocalModes::ECHO);
         termios::tcsetattr(io::stdin(), OptionalActions::Now, &hidden)?;
         output::print_notice(&format!("type {what} as one line; it is not shown"));
-        let read = input.read_until(b'\n', &mut bytes);
+    }
+    let is_terminal = terminal.is_some();
+    // Ctrl-C is noticed only while this thread is free.
+    tokio::task::spawn_blocking(move || read_input(is_terminal)).await?
+}
+
+/// Restores the modes of the terminal, also after Ctrl-C.
+struct SavedModes(termios::Termios);
+
+impl Drop for SavedModes {
+    fn drop(&mut self) {
+        // Further pasted lines must not reach the shell. A terminal that is gone needs no modes.
+        let _ = termios::tcsetattr(io::stdin(), OptionalActions::Flush, &self.0);
+    }
+}
+
+fn read_input(is_terminal: bool) -> io::Result<String> {
+    let (mut input, mut bytes) = (io::stdin().lock().take(INPUT_BYTES as u64 + 1), Vec::new());
+    if is_terminal {
+        let read = input.read_until(b'\n', &mut bytes)?;
         let has_more = rustix::io::ioctl_fionread(io::stdin()).is_ok_and(|left| left > 0);
-        // Further pasted lines must not reach the shell.
-        termios::tcsetattr(io::stdin(), OptionalActions::Flush, &modes)?;
-        if read? >= TERMINAL_LINE_BYTES || has_more {
+        if read >= TERMINAL_LINE_BYTES || has_more {
             return Err(io::Error::other("it is too long for one line; give it as a file, with < FILE"));
         }
     } else if input.read_to_end(&mut bytes)? > INPUT_BYTES {
