@@ -1,10 +1,11 @@
 //! Alerts of real clusters. The rules of when one is sent are tested in the package `api`, in virtual time.
 
+use serde_json::{Value, json};
 use tests::chat::Chats;
 use tests::process::{program, without_settings};
 use tests::{Cluster, Plan, eventually};
 
-use crate::team::{Team, token_file};
+use crate::team::{Team, Visitor, token_file};
 
 #[test]
 fn mail_and_webhook_hear_of_a_dead_worker_leader_and_majority() {
@@ -52,5 +53,30 @@ async fn each_chat_takes_an_alert_and_a_restore_turns_alerts_off() {
     copy.restart(1);
     copy.leader().await;
     let (_, alerts) = copy.get(1, "/api/v1/alerts").await.expect("an answer");
-    assert_eq!(alerts["receivers"], serde_json::json!([]));
+    assert_eq!(alerts["receivers"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_of_the_role_own_names_only_its_own_failed_schedules() {
+    let team = Team::start(&token_file(&[("ops", "admin"), ("anna", "own")])).await;
+    let [ops, anna] = ["ops", "anna"].map(|name| Visitor::with_token(&team.node(2), name));
+    let never_starts = json!({"cron": "@yearly", "job": {"class": "absent", "expires": "1s"}});
+    for person in [&ops, &anna] {
+        person.may("PUT", "/schedules/backup", never_starts.clone()).await;
+        person.may("POST", "/schedules/backup/run", Value::Null).await;
+    }
+    let named = async |person: &Visitor| -> Vec<Value> {
+        let status = person.may("GET", "/status", Value::Null).await;
+        status["warnings"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|warning| warning["schedule"].clone())
+            .collect()
+    };
+    eventually("the admin sees both", async || {
+        (named(&ops).await == ["anna:backup", "backup"]).then_some(())
+    })
+    .await;
+    assert_eq!(named(&anna).await, ["anna:backup"]);
 }
