@@ -14,6 +14,7 @@ mod limits;
 mod packages;
 mod reuse;
 mod scripts;
+mod starts;
 mod surroundings;
 mod terminated;
 mod warnings;
@@ -69,6 +70,8 @@ extern "C" fn before_main() {
             let code = crate::supervisor::chunk::main(args.into_iter().skip(1));
             std::process::exit((0..=u8::MAX).find(|number| code == (*number).into()).map_or(1, i32::from));
         }
+        Some("slurm-job") => starts::show_own_start(),
+        Some(starts::RECORDER) => starts::record(args[1].to_str().unwrap()),
         Some(TEST_NODE) => run_test_node(&args[1..]),
         _ => {}
     }
