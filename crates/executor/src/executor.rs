@@ -8,12 +8,17 @@
 //! ```
 //! Reports the end of each attempt once, when its processes and its files are gone. Its slot is taken until then.
 
+pub(crate) mod allocation;
 mod builds;
+pub(crate) mod builtin;
 mod closed_folders;
 mod handover;
 pub(crate) mod lacks;
 mod launchers;
+pub(crate) mod load;
 mod packages;
+pub(crate) mod resource_units;
+pub(crate) mod secrets;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -29,22 +34,22 @@ use protocol::{AttemptEnd, AttemptRef, Dispatch, FailureReason, JobSpec, LossCau
 use tokio::runtime::Handle;
 use worker::MissingResources;
 
-use crate::attempt::command;
-use crate::attempt::no_outcome::{DISK_SPACE, NoOutcome, NotStarted};
-use crate::attempt::program::StartedProgram;
-use crate::attempt::running::{RunningAttempt, StopLevel};
-use crate::docker::setup::DockerLink;
-use crate::environments::{Environments, without_user_environment};
-use crate::inputs::shared_inputs;
-use crate::launcher::{Launchers, NOT_LAUNCHED};
-use crate::limits::resource_units::ResourceUnits;
-use crate::limits::usage;
+use crate::executor::resource_units::ResourceUnits;
+use crate::os::search::find_program;
+use crate::os::usage;
 use crate::output::AttemptOutputs;
-use crate::process::pool::SupervisorPool;
-use crate::process::scratch::ScratchFolders;
-use crate::process::search::find_program;
-use crate::settings::{ExecutorSettings, SCRIPTS};
-use crate::shares::Shares;
+use crate::plan::command;
+use crate::plan::launcher::{Launchers, NOT_LAUNCHED};
+use crate::runner::environments::{Environments, without_user_environment};
+use crate::runner::no_outcome::{DISK_SPACE, NoOutcome, NotStarted};
+use crate::runner::pool::SupervisorPool;
+use crate::runner::program::StartedProgram;
+use crate::runner::running::{RunningAttempt, StopLevel};
+use crate::runner::scratch::ScratchFolders;
+use crate::runner::settings::{ExecutorSettings, SCRIPTS};
+use crate::runner::shared_inputs;
+use crate::runner::shares::Shares;
+use crate::supervisor::docker::setup::DockerLink;
 pub use handover::ExecutorHandover;
 use handover::HandedAttempt;
 use lacks::LackState;
@@ -205,7 +210,7 @@ impl Executor {
     #[must_use]
     pub fn immediate_outcome(dispatch: &Dispatch) -> Option<Outcome> {
         let spec = &dispatch.spec;
-        crate::attempt::builtin::at_once(&spec.class, &spec.payload)
+        crate::executor::builtin::at_once(&spec.class, &spec.payload)
             .map(|outcome| without_files(spec, outcome))
     }
 
@@ -358,7 +363,7 @@ impl ExecutorShared {
         let spec = &dispatch.spec;
         tokio::select! {
             biased;
-            built_in = crate::attempt::builtin::run(&spec.class, &spec.payload, spec.timeout_ms, running) => {
+            built_in = crate::executor::builtin::run(&spec.class, &spec.payload, spec.timeout_ms, running) => {
                 if let Some(outcome) = built_in {
                     return Ok(without_files(spec, outcome));
                 }

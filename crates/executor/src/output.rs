@@ -4,17 +4,13 @@
 pub(crate) mod captured;
 mod handover;
 pub(crate) mod head_and_tail;
-pub(crate) mod lasting;
 pub(crate) mod mask;
-pub(crate) mod output_files;
 pub(crate) mod output_names;
 pub(crate) mod progress;
 pub(crate) mod reads;
 mod secret_lines;
-pub(crate) mod step_outputs;
 pub(crate) mod stream_order;
 pub(crate) mod whole_stream;
-pub(crate) mod workdir;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -28,8 +24,8 @@ use protocol::{AttemptRef, Progress};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
-use super::moment::Moment;
-use crate::limits::usage::{ProgramUsage, UsageMeter};
+use crate::os::moment::Moment;
+use crate::os::usage::{ProgramUsage, UsageMeter};
 use crate::output::captured::{CapturedOutput, UnsuccessfulOutputs};
 use crate::output::head_and_tail::{HeadAndTail, Output, Overflow};
 use crate::output::progress::ReportedProgress;

@@ -9,14 +9,14 @@ use protocol::{AttemptEnd, AttemptRef, FailureReason};
 use tokio::task::spawn_blocking;
 
 use super::ExecutorShared;
-use crate::attempt::command::ProgramSpec;
-use crate::attempt::no_outcome::{DISK_SPACE, NoOutcome, NotStarted, lacking};
-use crate::attempt::program::{self, Held};
-use crate::attempt::running::{RunningAttempt, StopLevel};
-use crate::environments::{BUILD_TIMEOUT, Draft, Environment, Recipe, Uv, UvMessage};
-use crate::inputs::input_files::has_room;
-use crate::launcher::{NOT_LAUNCHED, Sandbox};
 use crate::output::OutputCapture;
+use crate::plan::command::ProgramSpec;
+use crate::plan::launcher::{NOT_LAUNCHED, Sandbox};
+use crate::runner::environments::{BUILD_TIMEOUT, Draft, Environment, Recipe, Uv, UvMessage};
+use crate::runner::input_files::has_room;
+use crate::runner::no_outcome::{DISK_SPACE, NoOutcome, NotStarted, lacking};
+use crate::runner::program::{self, Held};
+use crate::runner::running::{RunningAttempt, StopLevel};
 
 /// Time between two looks at the free disk space while uv runs.
 const ROOM_INTERVAL: Duration = Duration::from_millis(100);

@@ -8,8 +8,8 @@ use protocol::hung_folders::{is_within, variable};
 use protocol::{AttemptEnd, FailureReason, JobSpec, Outcome};
 
 use super::ExecutorShared;
-use crate::process::folder_access::{closed_folder, unwritable_folder, unwritable_home};
-use crate::shares::WatchedPaths;
+use crate::os::folder_access::{closed_folder, unwritable_folder, unwritable_home};
+use crate::runner::shares::WatchedPaths;
 
 /// What programs print for `EACCES`.
 const DENIED: &str = "permission denied";

@@ -20,10 +20,11 @@ use protocol::{AttemptRef, Dispatch, LossCause};
 use serde::{Deserialize, Serialize};
 
 use super::{Executor, ExecutorEvent, ExecutorShared, ExecutorState};
-use crate::attempt::program::HandedProgram;
-use crate::attempt::running::{RunningAttempt, StopLevel};
-use crate::moment::Moment;
-use crate::output::{HandedOutputs, lasting};
+use crate::os::moment::Moment;
+use crate::output::HandedOutputs;
+use crate::runner::lasting;
+use crate::runner::program::HandedProgram;
+use crate::runner::running::{RunningAttempt, StopLevel};
 
 /// Longest wait for the attempts to reach a point at which they can be handed over. A start of a program takes the longest.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(15);

@@ -12,13 +12,13 @@ use system::{Backoff, free_space};
 use tokio::sync::watch;
 use worker::MissingResources;
 
-use crate::attempt::no_outcome::{
+use crate::executor::{ExecutorEvent, ExecutorShared};
+use crate::os::search::is_folder;
+use crate::runner::no_outcome::{
     DISK_SPACE, FREE_THREAD, MeantFolder, NeededFile, NotStarted, STUCK_ROOM, without_supervisor,
 };
-use crate::executor::{ExecutorEvent, ExecutorShared};
-use crate::process::search::is_folder;
-use crate::shares::threads;
-use crate::shares::very_folder::FolderMatch;
+use crate::runner::shares::threads;
+use crate::runner::shares::very_folder::FolderMatch;
 
 /// Free disk space below which a node starts no programs. It starts programs again when twice as much is free.
 pub const MIN_FREE_BYTES: u64 = 4 << 20;
@@ -221,7 +221,7 @@ impl ExecutorShared {
     async fn check_files(&self) {
         let (Some(store), files) = (&self.settings.files, self.lacks.lock().files.clone()) else { return };
         for (sum, (content, folder_bytes, since)) in files {
-            let has_room = crate::inputs::input_files::has_room(&self.scratch.attempts, folder_bytes);
+            let has_room = crate::runner::input_files::has_room(&self.scratch.attempts, folder_bytes);
             if since.elapsed() >= FILE_REMEMBERED || (has_room && store.lack(content).await.is_none()) {
                 self.lacks.lock().files.remove(&sum);
             }

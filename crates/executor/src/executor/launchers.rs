@@ -5,9 +5,9 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use super::{Executor, ExecutorEvent, ExecutorShared};
-use crate::attempt::no_outcome::NotStarted;
-use crate::process::search::find_uv;
-use crate::shares::threads::on_own_thread;
+use crate::os::search::find_uv;
+use crate::runner::no_outcome::NotStarted;
+use crate::runner::shares::threads::on_own_thread;
 
 /// Time between two looks for images or uv.
 const LIST_INTERVAL: Duration = Duration::from_secs(2);

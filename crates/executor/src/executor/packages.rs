@@ -16,12 +16,12 @@ use super::ExecutorShared;
 use super::builds::{Build, BuildError};
 use super::lacks::MIN_FREE_BYTES;
 use super::start::unanswered;
-use crate::attempt::no_outcome::{DISK_SPACE, InputError, NotStarted};
-use crate::attempt::running::{RunningAttempt, StopLevel};
-use crate::environments::{Environment, Key, Recipe, Uv};
-use crate::launcher::NOT_LAUNCHED;
 use crate::output::OutputCapture;
-use crate::shares::WatchedPaths;
+use crate::plan::launcher::NOT_LAUNCHED;
+use crate::runner::environments::{Environment, Key, Recipe, Uv};
+use crate::runner::no_outcome::{DISK_SPACE, InputError, NotStarted};
+use crate::runner::running::{RunningAttempt, StopLevel};
+use crate::runner::shares::WatchedPaths;
 
 /// How long jobs get the error of a build, before the next one tries again.
 const FAILURE_REMEMBERED: Duration = Duration::from_secs(60);

@@ -9,17 +9,18 @@ use protocol::hung_folders::named_paths;
 use protocol::{AttemptRef, Dispatch, FailureReason, JobSpec, Outcome, WarningCode};
 
 use super::ExecutorShared;
-use crate::attempt::command::ProgramSpec;
-use crate::attempt::no_outcome::{FREE_THREAD, InputError, MeantFolder, NoOutcome, NotStarted, STUCK_ROOM};
-use crate::attempt::program::{self, Held};
-use crate::attempt::running::RunningAttempt;
-use crate::inputs::input_files::{self, PreparedFolder};
-use crate::inputs::{secrets, shared_inputs};
-use crate::launcher::Refusal;
+use crate::executor::secrets;
+use crate::os::search::is_folder;
 use crate::output::OutputCapture;
-use crate::process::search::is_folder;
-use crate::shares::very_folder::FolderMatch;
-use crate::shares::{Unanswered, WatchedPaths};
+use crate::plan::command::ProgramSpec;
+use crate::plan::launcher::Refusal;
+use crate::runner::input_files::{self, PreparedFolder};
+use crate::runner::no_outcome::{FREE_THREAD, InputError, MeantFolder, NoOutcome, NotStarted, STUCK_ROOM};
+use crate::runner::program::{self, Held};
+use crate::runner::running::RunningAttempt;
+use crate::runner::shared_inputs;
+use crate::runner::shares::very_folder::FolderMatch;
+use crate::runner::shares::{Unanswered, WatchedPaths};
 
 const PACKAGES_CHANGED: &str = "packages were installed or removed while the job ran, in an environment that \
     your jobs with the same requirements share; list them in the requirements, or use `pip install --target DIR`";

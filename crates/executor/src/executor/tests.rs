@@ -41,7 +41,7 @@ use tokio::runtime::Runtime;
 
 use super::{Executor, ExecutorEvent};
 use crate::output::AttemptOutputs;
-use crate::settings::{ExecutorSettings, ProgramClass};
+use crate::runner::settings::{ExecutorSettings, ProgramClass};
 
 /// Long enough for a busy machine. An event that has not arrived by then is missing.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::{AttemptOutputs, OutputCapture, Stream, remove_when_unused};
-use crate::limits::usage::UsageMeter;
-use crate::moment::Moment;
+use crate::os::moment::Moment;
+use crate::os::usage::UsageMeter;
 use crate::output::captured::UnsuccessfulOutputs;
 use crate::output::head_and_tail::HeadAndTail;
 use crate::output::progress::ReportedProgress;

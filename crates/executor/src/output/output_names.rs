@@ -85,7 +85,7 @@ fn exact(folder: &Tree, name: &str) -> io::Result<Entry> {
 }
 
 /// Fails with `NotFound` if nothing matches.
-pub(super) fn matching(folder: &Tree, pattern: &str, reader: &Reader) -> io::Result<Vec<Entry>> {
+pub(crate) fn matching(folder: &Tree, pattern: &str, reader: &Reader) -> io::Result<Vec<Entry>> {
     let child = |found: io::Result<fs::DirEntry>| {
         found.and_then(|found| Ok((found.file_name(), search::Child::of(found.file_type()?.is_dir()))))
     };

@@ -13,7 +13,7 @@ const CHECK_PAUSE: Duration = Duration::from_millis(250);
 
 /// The reads from one `workdir`.
 #[derive(Default)]
-pub(super) struct Reads {
+pub(crate) struct Reads {
     /// Each [`Reader`] holds a reference.
     steps: Arc<AtomicU64>,
     /// Each file that the store reads in place holds a reference.
@@ -25,20 +25,20 @@ pub(super) struct Reads {
 pub(crate) struct Reader(Arc<AtomicU64>);
 
 impl Reads {
-    pub(super) fn begin(&self) -> Reader {
+    pub(crate) fn begin(&self) -> Reader {
         let reader = Reader(Arc::clone(&self.steps));
         reader.step();
         reader
     }
 
     /// Begins a read whose steps cannot be seen. It counts as stalled while the folder hangs.
-    pub(super) fn begin_in_place(&self) -> Arc<()> {
+    pub(crate) fn begin_in_place(&self) -> Arc<()> {
         Arc::clone(&self.in_place)
     }
 
     /// Completes when reads are under way, and none has made a step for `timeout`,
     /// or for `hung_timeout` if the folder hangs.
-    pub(super) async fn stalled(
+    pub(crate) async fn stalled(
         &self,
         is_hung: impl Fn() -> bool,
         timeout: Duration,
@@ -67,18 +67,18 @@ impl Reads {
 
 impl Reader {
     /// Records that the folder has answered.
-    pub(super) fn step(&self) {
+    pub(crate) fn step(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Makes each write to `copy` a step.
-    pub(super) fn counting<W: Write>(&self, copy: W) -> CountingWriter<'_, W> {
+    pub(crate) fn counting<W: Write>(&self, copy: W) -> CountingWriter<'_, W> {
         CountingWriter { reader: self, copy }
     }
 }
 
 /// See [`Reader::counting`].
-pub(super) struct CountingWriter<'a, W> {
+pub(crate) struct CountingWriter<'a, W> {
     reader: &'a Reader,
     copy: W,
 }

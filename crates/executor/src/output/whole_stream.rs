@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::process::descriptors::Descriptor;
+use crate::os::descriptors::Descriptor;
 
 /// Least free space that a stream leaves on the disk: with less, the node would take no more jobs.
 const LEAST_FREE_BYTES: u64 = 2 * protocol::limits::DISK_LOW_BYTES;

@@ -25,15 +25,15 @@ use self::folder::ChunkFolder;
 use self::process::{ItemProcess, Signals};
 use self::temporary::TemporaryFolders;
 use super::direct;
-use crate::attempt::command::{FIXED_VARIABLE, ProgramLimits, plan_script, with_unix_line_ends};
-use crate::attempt::program::ended;
-use crate::attempt::threads;
-use crate::attempt::warnings::{files_discarded, interpreter_missing, processes_killed};
-use crate::docker::job::SupervisedJob;
-use crate::environments::{Venv, is_python};
+use crate::os::search::{find_program, is_program};
 use crate::output::mask::SecretMask;
-use crate::process::control::StartRequest;
-use crate::process::search::{find_program, is_program};
+use crate::plan::command::{FIXED_VARIABLE, ProgramLimits, plan_script, with_unix_line_ends};
+use crate::plan::control::StartRequest;
+use crate::plan::threads;
+use crate::plan::warnings::{files_discarded, interpreter_missing, processes_killed};
+use crate::runner::environments::{Venv, is_python};
+use crate::runner::program::ended;
+use crate::supervisor::docker::job::SupervisedJob;
 
 /// Shortest time between two lines of progress.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(250);

@@ -12,8 +12,8 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use serde::Serialize;
 
-use crate::process::control::{self, StartOptions, StartRequest};
-use crate::process::descriptors;
+use crate::os::descriptors;
+use crate::plan::control::{self, StartOptions, StartRequest};
 
 /// Message from the node.
 pub(super) enum NodeMessage {

@@ -1,11 +1,11 @@
-//! The supervisor's part in [ending the containers of a job](crate::docker).
+//! The supervisor's part in [ending the containers of a job](crate::supervisor::docker).
 
 use std::time::Duration;
 
 use super::watch::WatchedProgram;
-use crate::docker::job::JobFile;
-use crate::docker::records::{self, END_TIMEOUT, ProgramEnd};
-use crate::process::control::MemoryKill;
+use crate::plan::control::MemoryKill;
+use crate::supervisor::docker::job::JobFile;
+use crate::supervisor::docker::records::{self, END_TIMEOUT, ProgramEnd};
 
 /// How long it tries if its node may be gone. A node that is there ends the supervisor earlier, and goes on itself.
 const ABANDONED_TIMEOUT: Duration = Duration::from_secs(120);

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use protocol::EXEC_SCRIPT;
 
-use crate::process::control::StartRequest;
-use crate::process::login_env::is_shell_name;
-use crate::process::search::find_program_in;
+use crate::os::login_env::is_shell_name;
+use crate::os::search::find_program_in;
+use crate::plan::control::StartRequest;
 
 /// Variables that a shell does not pass on as it got them.
 const SHELL_VARIABLES: [&str; 8] = ["_", "IFS", "LINENO", "OLDPWD", "OPTIND", "PPID", "PWD", "SHLVL"];

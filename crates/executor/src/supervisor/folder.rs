@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Result};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use crate::process::control::WORK;
+use crate::plan::control::WORK;
 
 /// Inode, mode and time of the last change. A changed mode, owner, access list or content changes the time.
 type FolderState = (u64, u32, i64, i64);

@@ -33,12 +33,12 @@ use system::processes::PROC;
 use super::connection::ProgramStart;
 use super::folder::AttemptFolder;
 use super::memory::MemoryMeter;
-use super::reaping::ProcessUsage;
 use super::start::{Streams, configure, spawn};
-use crate::limits::attempt_cgroup::AttemptCgroup;
-use crate::process::control::StartRequest;
-use crate::process::descriptors;
-use crate::process::preload::{ATTEMPT_VARIABLES, PreloadKey};
+use crate::os::attempt_cgroup::AttemptCgroup;
+use crate::os::descriptors;
+use crate::os::reaping::ProcessUsage;
+use crate::plan::control::StartRequest;
+use crate::plan::preload::{ATTEMPT_VARIABLES, PreloadKey};
 
 const SERVER: &str = include_str!("fork_server.py");
 /// Longest request. `fork_server.py` has the same number.

@@ -8,7 +8,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use super::lower_priority;
 use super::memory::OomKillCounter;
-use crate::limits::attempt_cgroup::AttemptCgroup;
+use crate::os::attempt_cgroup::AttemptCgroup;
 
 /// Tasks (processes and their threads) that a program may create in addition to the existing ones.
 pub(super) const TASKS: u64 = 4_096;

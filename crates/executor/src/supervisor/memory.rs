@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use nix::unistd::{SysconfVar, sysconf};
 use system::processes::{MEASURED_PROCESSES, proportional_bytes, tree};
 
-use crate::limits::node_cgroup::{NodeCgroup, field};
-use crate::process::control::MemoryKill;
+use crate::os::node_cgroup::{NodeCgroup, field};
+use crate::plan::control::MemoryKill;
 
 /// Assumed highest rate at which a program takes memory. The next measurement is early enough to notice the limit at this rate.
 const BYTES_PER_MS: u64 = 4 << 20;

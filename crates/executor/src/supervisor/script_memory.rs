@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 use super::GRACE_PERIOD;
 use super::connection::ProgramStart;
 use super::memory::MeasuredProcess;
-use crate::attempt::command::SLURM_RUNNER;
-use crate::limits::attempt_cgroup::AttemptCgroup;
-use crate::limits::node_cgroup::field;
-use crate::process::search::OWN_PROGRAM;
+use crate::os::attempt_cgroup::AttemptCgroup;
+use crate::os::node_cgroup::field;
+use crate::os::search::OWN_PROGRAM;
+use crate::plan::command::SLURM_RUNNER;
 
 /// Tells the runner the path of that file, which may be relative to the program's folder.
 const EVENTS_VARIABLE: &str = "UNDERSTUDY_SLURM_MEMORY_EVENTS";
@@ -125,7 +125,7 @@ impl ScriptMemory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::process::control::{StartOptions, StartRequest};
+    use crate::plan::control::{StartOptions, StartRequest};
 
     fn start_of(runner: &str) -> ProgramStart {
         let request =

@@ -20,11 +20,11 @@ use super::connection::ProgramStart;
 use super::direct;
 use super::folder::AttemptFolder;
 use super::fork_server::ForkServer;
-use crate::attempt::no_outcome::lacking;
-use crate::launcher::Launch;
-use crate::limits::attempt_cgroup::AttemptCgroup;
-use crate::process::control::{STDIN, StartRequest, WORK};
-use crate::process::search::find_program_in;
+use crate::os::attempt_cgroup::AttemptCgroup;
+use crate::os::search::find_program_in;
+use crate::plan::control::{STDIN, StartRequest, WORK};
+use crate::plan::launcher::Launch;
+use crate::runner::no_outcome::lacking;
 
 /// Starts a program. Returns its pid, which also is its process group. The program joins `cgroup` if there is one. A script that
 /// was not needed is removed from the request. The pid of an isolated program is that of its launcher.

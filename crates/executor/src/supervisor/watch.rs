@@ -15,12 +15,12 @@ use system::processes::{PROC, catches_signal, name, stat, tree};
 use super::connection::{NodeConnection, NodeMessage};
 use super::fork_server::ForkServer;
 use super::memory::MemoryMeter;
-use super::reaping::{ProcessUsage, Reaped, reap};
 use super::script_memory::ScriptMemory;
 use super::{GRACE_PERIOD, SWEEP_TIMEOUT, isolated};
-use crate::launcher::Launch;
-use crate::limits::cgroup_peak::CgroupPeak;
-use crate::process::control::{KilledProcesses, MemoryKill};
+use crate::os::cgroup_peak::CgroupPeak;
+use crate::os::reaping::{ProcessUsage, Reaped, reap};
+use crate::plan::control::{KilledProcesses, MemoryKill};
+use crate::plan::launcher::Launch;
 
 /// Pause between two passes that kill remaining processes.
 pub(super) const SWEEP_PAUSE_MS: u16 = 10;

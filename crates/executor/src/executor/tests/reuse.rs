@@ -5,8 +5,8 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 
 use super::*;
-use crate::process::control::{ExitReport, StartRequest, body_bytes, frame, parse};
-use crate::process::pool::SupervisorPool;
+use crate::plan::control::{ExitReport, StartRequest, body_bytes, frame, parse};
+use crate::runner::pool::SupervisorPool;
 
 /// Runs a script that prints the pid of its supervisor first. Returns that pid and the rest of the output.
 fn supervisor_of(fixture: &Fixture, job: u128, script: &str) -> (i32, String) {
@@ -63,8 +63,8 @@ fn a_late_request_to_end_an_attempt_does_not_end_the_next_one() {
     let attempts = folder.path().join("attempts");
     let pool = Arc::new(SupervisorPool::new(std::env::current_exe().unwrap(), attempts, records));
     let script = |text: &str| StartRequest { args: vec!["-c".into(), text.into()], ..request("sh") };
-    let message = |text| crate::process::control::start_message(&script(text), &Default::default()).unwrap();
-    let exit_code = async |supervisor: &mut crate::process::pool::Supervisor| {
+    let message = |text| crate::plan::control::start_message(&script(text), &Default::default()).unwrap();
+    let exit_code = async |supervisor: &mut crate::runner::pool::Supervisor| {
         supervisor.wait_for_report().await;
         match supervisor.take_report().unwrap().exit {
             ExitReport::Ended { exit_code, term_sent, .. } => (exit_code, term_sent),

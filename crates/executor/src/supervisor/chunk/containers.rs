@@ -3,10 +3,10 @@
 use std::time::SystemTime;
 
 use super::process::ItemExit;
-use crate::attempt::program::memory_text;
-use crate::docker::job::SupervisedJob;
-use crate::docker::records::{self, END_TIMEOUT, ProgramEnd};
-use crate::process::control::MemoryKill;
+use crate::plan::control::MemoryKill;
+use crate::runner::program::memory_text;
+use crate::supervisor::docker::job::SupervisedJob;
+use crate::supervisor::docker::records::{self, END_TIMEOUT, ProgramEnd};
 
 /// Returns the item's error if it has failed, and one of them has reached the memory limit. What cannot be ended in time is left to the
 /// supervisor.

@@ -16,11 +16,11 @@ use nix::unistd::{Pid, getpid};
 use protocol::limits::{OUTPUT_HEAD_BYTES, OUTPUT_TAIL_BYTES, STDERR_TAIL_BYTES};
 use system::processes::{PROC, name, stat, tree};
 
+use crate::os::reaping::{Reaped, reap};
 use crate::output::head_and_tail::{HeadAndTail, Output};
 use crate::output::mask::SecretMask;
-use crate::process::control::KilledProcesses;
+use crate::plan::control::KilledProcesses;
 use crate::supervisor::SWEEP_TIMEOUT;
-use crate::supervisor::reaping::{Reaped, reap};
 use crate::supervisor::start::spawn;
 use crate::supervisor::watch::{BUSY_HELPER_WAIT, HELPER_WAIT, SWEEP_PAUSE_MS, SWEEP_PROCESSES};
 

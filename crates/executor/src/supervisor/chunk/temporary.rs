@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use super::folder::{OWN_MODE, is_as_created, remove};
-use crate::launcher::private_folders;
+use crate::plan::launcher::private_folders;
 
 /// The place of the mount point in a line of `mountinfo`.
 const MOUNT_POINT_FIELD: usize = 4;

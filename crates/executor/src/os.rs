@@ -1,0 +1,15 @@
+//! Processes, cgroups, descriptors and folders, as the kernel offers them.
+
+pub(crate) mod attempt_cgroup;
+pub(crate) mod cgroup_peak;
+pub(crate) mod descriptors;
+pub(crate) mod folder_access;
+pub(crate) mod login_env;
+pub(crate) mod moment;
+pub(crate) mod nfs;
+pub(crate) mod node_cgroup;
+pub(crate) mod orphans;
+pub(crate) mod reaping;
+pub(crate) mod search;
+pub(crate) mod stuck;
+pub(crate) mod usage;

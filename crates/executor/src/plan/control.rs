@@ -1,0 +1,323 @@
+//! Messages between the node and a supervisor process, over the supervisor's standard input, which is a socket.
+//!
+//! ```text
+//! node ── START, length, StartRequest and StartOptions, with the ends of two pipes ──▶ supervisor
+//! node ── TERM_REQUEST, number of the start ─────────────────────────────────────────▶ supervisor     end of file: kill everything
+//! node ◀────────────────────────────────────────────── length, AttemptReport ───────── supervisor     end of file: it is gone
+//! ```
+//! Lengths and numbers have 4 bytes, little-endian. Requests and reports are encoded with postcard.
+//!
+//! A node of version 0.1.0 starts one supervisor for each attempt. It sends the length and the request without `START`, then
+//! `TERM_REQUEST` alone, and reads an [`ExitReport`].
+
+use std::collections::BTreeMap;
+use std::io::{Error, ErrorKind, Read, Result};
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::plan::conda::Activation;
+use crate::plan::launcher::Sandbox;
+use crate::plan::preload::PreloadKey;
+use crate::supervisor::docker::job::DockerJob;
+
+/// Longest message. The limits for a job's payload, standard input and texts keep start requests well below this.
+pub(crate) const FRAME_BYTES: usize = 8 << 20;
+
+/// Program for the supervisor to start. The supervisor runs in the attempt's folder,
+/// which contains the program's folder [`WORK`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct StartRequest {
+    /// Program: a path, or a name to look up in `PATH`.
+    pub(crate) program: String,
+    /// Text of a script. The supervisor writes it to a file and passes the path of the file as the first argument.
+    pub(crate) script: Option<Bytes>,
+    /// Arguments, after the path of a script.
+    pub(crate) args: Vec<String>,
+    /// Environment, without `HOME` and `UNDERSTUDY_DIR`, which the supervisor sets.
+    pub(crate) env: BTreeMap<String, String>,
+    /// Standard input. `None` means empty.
+    pub(crate) stdin: Option<Bytes>,
+    /// Files written to the program's folder before the program starts.
+    pub(crate) files: BTreeMap<String, Bytes>,
+    /// Memory limit for all processes of the attempt together. 0 means no limit.
+    pub(crate) memory_bytes: u64,
+    /// Parent folder and name of the attempt's cgroup. `None` if the node cannot create cgroups.
+    pub(crate) cgroup: Option<(PathBuf, String)>,
+}
+
+/// Further options, sent after the [`StartRequest`] in the same frame. A node of version 0.1.0 sends none. Such a node starts
+/// the executable on disk as its supervisor, which may be a newer version.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct StartOptions {
+    /// Argument between the interpreter and the path of the script.
+    pub(crate) interpreter_arg: Option<String>,
+    /// Most files that the program may have open. `None` means the same limit as the supervisor's.
+    pub(crate) open_files: Option<u64>,
+    /// True if the node understands [`ExitReport::Lacks`].
+    pub(crate) understands_lacks: bool,
+    /// Working directory of the program. `None` means [`WORK`].
+    pub(crate) workdir: Option<PathBuf>,
+    /// Names of files to make executable. Files that begin with `#!` are executable anyway.
+    pub(crate) executables: Vec<String>,
+    /// Added to the nice value that the program inherits.
+    pub(crate) nice: u8,
+    /// A folder that the node has prepared. Its [`WORK`] becomes the program's folder, and its [`STDIN`], if any, the standard input.
+    pub(crate) prepared: Option<PathBuf>,
+    /// Time between TERM and KILL. `None` means [`crate::supervisor::GRACE_PERIOD`].
+    pub(crate) kill_grace_ms: Option<u64>,
+    /// Set if a fork server for this key may start the program.
+    pub(crate) preload: Option<PreloadKey>,
+    /// Set if the program's `PATH` has the link for `docker`.
+    pub(crate) docker: Option<DockerJob>,
+    /// Set if the program must be isolated.
+    pub(crate) sandbox: Option<Sandbox>,
+    /// True if an exit with 0 does not count when the supervisor gets a signal to stop at about the same time.
+    pub(crate) is_ephemeral: bool,
+    /// Running time after which a program that has got TERM gets KILL, whatever is left of its grace period.
+    pub(crate) kill_after_ms: Option<u64>,
+    /// True if the server for `preload` runs the program in its own process.
+    pub(crate) is_reused: bool,
+    /// Set if the scripts of a conda environment run before the program.
+    pub(crate) activation: Option<Activation>,
+}
+
+/// Name of the program's folder within the attempt's folder.
+pub(crate) const WORK: &str = "work";
+
+/// Name of the standard input in a prepared folder.
+pub(crate) const STDIN: &str = "stdin";
+
+/// Argument of a supervisor that runs one attempt after another.
+pub(crate) const POOLED: &str = "pooled";
+
+/// Message byte: start a program.
+const START: u8 = b'S';
+/// Message byte: send TERM to the program's process group now, and KILL after the grace period.
+pub(crate) const TERM_REQUEST: u8 = b'T';
+
+/// Length of the first part of each message to a pooled supervisor.
+pub(crate) const HEADER_BYTES: usize = 5;
+
+/// First part of a message to a pooled supervisor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Header {
+    /// A start request of this length follows.
+    Start {
+        /// Length of the encoded request and options.
+        body_bytes: usize,
+    },
+    /// Ends the program of this start, counted from 1. Has no effect if the program has ended already.
+    Term {
+        /// Number of the start.
+        start_number: u32,
+    },
+}
+
+/// Report of a pooled supervisor on one attempt.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AttemptReport {
+    /// How the program ended.
+    pub(crate) exit: ExitReport,
+    /// True if the program left its folder as it was. Otherwise the node removes the folder.
+    pub(crate) is_folder_clean: bool,
+    /// True if the supervisor is ready for the next attempt. Otherwise it exits.
+    pub(crate) is_reusable: bool,
+    /// What the program had left running. A supervisor of version 0.4.0 does not send this field.
+    pub(crate) killed: Option<KilledProcesses>,
+}
+
+/// The processes that still ran when their program had exited.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KilledProcesses {
+    pub(crate) count: u64,
+    /// The name of the first one.
+    pub(crate) name: String,
+}
+
+/// Result of an attempt. The supervisor sends it after it has killed all remaining processes.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ExitReport {
+    /// The program could not be started.
+    NotStarted {
+        /// Reason.
+        error: String,
+    },
+    /// The program has ended.
+    Ended {
+        /// Exit code, if the program exited by itself.
+        exit_code: Option<i32>,
+        /// Signal that ended the program.
+        signal: Option<i32>,
+        /// True if the supervisor had sent TERM before the program ended.
+        term_sent: bool,
+        /// Processor time of all processes.
+        cpu_ms: u64,
+        /// Resident memory of the largest process. A few MiB of it belong to the supervisor.
+        memory_peak_bytes: u64,
+        /// Set if the program was killed because of memory.
+        memory: Option<MemoryKill>,
+        /// True if some processes could not be killed, or some containers not be ended.
+        left: bool,
+    },
+    /// The program could not be started because the node lacks something.
+    Lacks {
+        /// What the node lacks.
+        what: String,
+    },
+}
+
+/// Which memory limit a program was killed for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum MemoryKill {
+    /// The attempt's own limit: all its processes together took more.
+    Limit {
+        /// The limit.
+        bytes: u64,
+    },
+    /// The memory of the node's container or of the machine was exhausted, and the kernel chose this program.
+    Kernel,
+}
+
+/// Encodes a message with its length in front.
+pub(crate) fn frame<T: Serialize>(value: &T) -> Result<Vec<u8>> {
+    let body = postcard::to_allocvec(value).map_err(Error::other)?;
+    let length = u32::try_from(body.len()).map_err(Error::other)?.to_le_bytes();
+    body_bytes(length)?;
+    Ok([&length[..], &body].concat())
+}
+
+/// Encodes a start request for a pooled supervisor.
+pub(crate) fn start_message(request: &StartRequest, options: &StartOptions) -> Result<Vec<u8>> {
+    let mut bytes = vec![START];
+    bytes.extend(frame(&(request, options))?);
+    Ok(bytes)
+}
+
+/// Encodes the request to end a program of a pooled supervisor.
+pub(crate) fn term_message(start_number: u32) -> [u8; HEADER_BYTES] {
+    let [a, b, c, d] = start_number.to_le_bytes();
+    [TERM_REQUEST, a, b, c, d]
+}
+
+/// Decodes the first part of a message to a pooled supervisor.
+pub(crate) fn parse_header([kind, number @ ..]: [u8; HEADER_BYTES]) -> Result<Header> {
+    match kind {
+        START => Ok(Header::Start { body_bytes: body_bytes(number)? }),
+        TERM_REQUEST => Ok(Header::Term { start_number: u32::from_le_bytes(number) }),
+        _ => Err(Error::from(ErrorKind::InvalidData)),
+    }
+}
+
+/// Decodes the length in front of a message and checks it against [`FRAME_BYTES`].
+pub(crate) fn body_bytes(length: [u8; 4]) -> Result<usize> {
+    let length = u32::from_le_bytes(length) as usize;
+    if length > FRAME_BYTES {
+        return Err(Error::new(
+            ErrorKind::InvalidData,
+            format!("a message of {length} bytes, more than {FRAME_BYTES}"),
+        ));
+    }
+    Ok(length)
+}
+
+/// Returns the body of the message with which `received` begins, or `None` if it is not complete yet.
+pub(crate) fn framed(received: &[u8]) -> Result<Option<&[u8]>> {
+    let Some((length, rest)) = received.split_first_chunk() else { return Ok(None) };
+    Ok(rest.get(..body_bytes(*length)?))
+}
+
+/// Decodes the body of a message.
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
+    postcard::from_bytes(body).map_err(Error::other)
+}
+
+/// Decodes a report, also that of an older supervisor that the node has taken over in a restart.
+pub(crate) fn parse_report(body: &[u8]) -> Result<AttemptReport> {
+    // A zero is `None` for the field that such a report lacks. After a whole report, it is not read.
+    parse(&[body, &[0]].concat())
+}
+
+/// Waits for the start request of a node that starts one supervisor for each attempt.
+pub(crate) fn receive_start(from: &mut impl Read) -> Result<(StartRequest, StartOptions)> {
+    parse_start(&receive_body(from)?)
+}
+
+/// Decodes a start request. Options are the defaults if the node sent none.
+pub(crate) fn parse_start(body: &[u8]) -> Result<(StartRequest, StartOptions)> {
+    let (request, rest) = postcard::take_from_bytes(body).map_err(Error::other)?;
+    let options = if rest.is_empty() { StartOptions::default() } else { parse(rest)? };
+    Ok((request, options))
+}
+
+fn receive_body(from: &mut impl Read) -> Result<Vec<u8>> {
+    let mut length = [0; 4];
+    from.read_exact(&mut length)?;
+    let mut body = vec![0; body_bytes(length)?];
+    from.read_exact(&mut body)?;
+    Ok(body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_reads_back_and_a_huge_length_is_refused() {
+        let report = ExitReport::NotStarted { error: "no such file".into() };
+        let bytes = frame(&report).unwrap();
+        let receive = |mut bytes: &[u8]| parse::<ExitReport>(&receive_body(&mut bytes)?);
+        assert_eq!(receive(&bytes).unwrap(), report);
+        assert!(receive(&bytes[..bytes.len() - 1]).is_err());
+        assert!(receive(&[255_u8; 64]).is_err());
+    }
+
+    #[test]
+    fn the_report_of_an_earlier_version_names_no_killed_processes() {
+        let exit = || ExitReport::NotStarted { error: "no such file".into() };
+        let mut report =
+            AttemptReport { exit: exit(), is_folder_clean: true, is_reusable: true, killed: None };
+        assert_eq!(parse_report(&postcard::to_allocvec(&(exit(), true, true)).unwrap()).unwrap(), report);
+        report.killed = Some(KilledProcesses { count: 2, name: "work".into() });
+        assert_eq!(parse_report(&postcard::to_allocvec(&report).unwrap()).unwrap(), report);
+    }
+
+    #[test]
+    fn messages_to_a_pooled_supervisor_begin_with_their_kind() {
+        assert_eq!(parse_header(term_message(7)).unwrap(), Header::Term { start_number: 7 });
+        assert_eq!(parse_header([START, 7, 0, 0, 0]).unwrap(), Header::Start { body_bytes: 7 });
+        assert!(parse_header([START, 255, 255, 255, 255]).is_err(), "too long");
+        assert!(parse_header([0; HEADER_BYTES]).is_err());
+    }
+
+    #[test]
+    fn a_request_of_an_earlier_version_has_no_options() {
+        let request = StartRequest {
+            program: "/bin/sh".into(),
+            script: None,
+            args: vec!["-c".into()],
+            env: BTreeMap::new(),
+            stdin: None,
+            files: BTreeMap::new(),
+            memory_bytes: 7,
+            cgroup: None,
+        };
+        let options = StartOptions {
+            interpreter_arg: Some("-e".into()),
+            open_files: Some(1_024),
+            ..StartOptions::default()
+        };
+        let (read, read_options) = receive_start(&mut &frame(&(&request, &options)).unwrap()[..]).unwrap();
+        assert_eq!(
+            (read.memory_bytes, read_options.interpreter_arg.as_deref(), read_options.open_files),
+            (7, Some("-e"), Some(1_024))
+        );
+        let (read, read_options) = receive_start(&mut &frame(&request).unwrap()[..]).unwrap();
+        assert_eq!(
+            (read.args, read_options.interpreter_arg, read_options.open_files),
+            (request.args, None, None)
+        );
+    }
+}

@@ -1,0 +1,118 @@
+//! Why an attempt does not start, or ends without an outcome.
+
+use std::io::Error;
+use std::sync::Arc;
+
+use nix::libc;
+use protocol::closed_folders::ClosedFolder;
+use protocol::secret::SecretName;
+use protocol::workdir_id::WorkdirId;
+use protocol::{FileLack, FileSum, JobSpec, LossCause, hung_folders};
+
+use crate::os::folder_access::closed_folder;
+
+/// What a node with a full disk lacks.
+pub const DISK_SPACE: &str = "room on its disk";
+/// What a node lacks that has no thread to look at the paths of a job.
+pub(crate) const FREE_THREAD: &str = "a free thread";
+/// What a node lacks on which too many processes have survived KILL.
+pub(crate) const STUCK_ROOM: &str = "room for more processes that cannot be killed";
+
+/// Why a program could not be started, for reasons that are not the job's fault.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum NotStarted {
+    /// The node lacks something that every program needs.
+    Lacks(String),
+    /// The job's working directory does not exist on this node.
+    Folder(String),
+    /// The node's account may not enter the job's working directory.
+    Closed(String, Box<ClosedFolder>),
+    /// This node has another folder under that path than the one that the job means.
+    OtherFolder(MeantFolder),
+    /// The node cannot get a stored input of the job.
+    File(NeededFile),
+    /// The node cannot decrypt this secret, for this reason.
+    Secret(SecretName, String),
+    /// The node lacks the isolation or the image that the job asks for. Its offer says so already.
+    Protection(String),
+    /// A path that the job names lies in this folder, which does not answer. `workdir` is set if that is such a path.
+    Hung { folder: String, workdir: Option<String> },
+    /// The same for a path that the node's settings name, such as one that it shares with sandboxes.
+    OwnHung(String),
+    /// Something that the job needs does not answer, and no probe has found it.
+    Slow,
+}
+
+impl NotStarted {
+    /// For a working directory in which no program can run. Blocks while that does not answer.
+    pub(crate) fn folder(workdir: String) -> Self {
+        match closed_folder(&workdir) {
+            Some(closed) => Self::Closed(workdir, Box::new(closed)),
+            None => Self::Folder(workdir),
+        }
+    }
+
+    /// For a job that needs `folder`, which does not answer.
+    pub(crate) fn hung(spec: &JobSpec, folder: String) -> Self {
+        if hung_folders::needed_path(spec, &folder).is_none() {
+            return Self::OwnHung(folder);
+        }
+        let workdir = spec.extensions.workdir.clone().filter(|path| hung_folders::is_within(path, &folder));
+        Self::Hung { folder, workdir }
+    }
+}
+
+/// The working directory of a job that is bound to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct MeantFolder {
+    pub(crate) path: String,
+    pub(crate) id: Arc<WorkdirId>,
+}
+
+/// A stored input that a node cannot get.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct NeededFile {
+    pub(crate) sum: FileSum,
+    /// What cannot be fetched: the same file, or one that this manifest lists.
+    pub(crate) content: FileSum,
+    pub(crate) name: String,
+    pub(crate) lack: FileLack,
+    /// Size of all inputs of the job.
+    pub(crate) folder_bytes: u64,
+}
+
+/// Why an attempt has no outcome, for reasons that are not the job's fault.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum NoOutcome {
+    /// The attempt has not started.
+    NotStarted(NotStarted),
+    /// The program was killed.
+    Killed(LossCause),
+    /// The attempt goes on in the program that the node executes next.
+    HandedOver,
+}
+
+/// Why a folder could not be prepared.
+pub(crate) enum InputError {
+    /// Another node, or this one later, may be able to.
+    Lacks(NotStarted),
+    /// The fault of the job. The text is its error.
+    Invalid(String),
+}
+
+/// Returns what a node lacks that could not start a supervisor. This is always the node's fault.
+pub(crate) fn without_supervisor(error: &Error) -> String {
+    lacking(error).map_or_else(|| format!("a supervisor ({error})"), str::to_owned)
+}
+
+/// Returns what the node lacks when a system call fails with this error. Returns `None` if the error has another cause.
+pub(crate) fn lacking(error: &Error) -> Option<&'static str> {
+    match error.raw_os_error() {
+        Some(libc::EMFILE | libc::ENFILE) => Some("file handles"),
+        Some(libc::EAGAIN) => Some("room for another process"),
+        Some(libc::ENOMEM) => Some("memory"),
+        Some(libc::ENOSPC | libc::EDQUOT) => Some(DISK_SPACE),
+        Some(libc::EIO | libc::EROFS) => Some("a disk that can be written"),
+        _ => None,
+    }
+}

@@ -1,0 +1,148 @@
+//! Handle of one running attempt, through which the node stops it or hands it over.
+
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use protocol::{FailureReason, Outcome};
+use tokio::sync::watch;
+
+use crate::os::moment::Moment;
+use crate::runner::environments::Environment;
+use crate::runner::no_outcome::NoOutcome;
+use crate::runner::program::HandedProgram;
+
+/// Error text of a cancelled attempt.
+pub(crate) const CANCELLED: &str = "cancelled";
+
+/// How the node wants an attempt to stop. The level only rises.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum StopLevel {
+    /// Keep running.
+    #[default]
+    Run,
+    /// Stop with a grace period and report the outcome.
+    Cancel,
+    /// Stop at once. The outcome is not needed.
+    Stop,
+}
+
+/// One running attempt.
+#[derive(Debug)]
+pub(crate) struct RunningAttempt {
+    pub(crate) began: Moment,
+    /// How long it had run when this executor took it over.
+    pub(crate) ran_before: Duration,
+    stop_level: watch::Sender<StopLevel>,
+    is_handed_over: watch::Sender<bool>,
+    /// Its program has ended. It cannot be handed over any more, because its files are being moved.
+    is_storing: AtomicBool,
+    /// Its program, once that is not watched any more.
+    pub(crate) handed_program: Mutex<Option<HandedProgram>>,
+    /// Keeps the environments that its program may use, if an earlier executor has started that.
+    pub(crate) adopted_environments: Vec<Arc<Environment>>,
+    /// Socket of the supervisor, while it runs the attempt's program.
+    supervisor: Mutex<Option<Arc<UnixStream>>>,
+}
+
+impl RunningAttempt {
+    pub(crate) fn new() -> Self {
+        Self { ran_before: Duration::ZERO, ..Self::adopted(Moment::now()) }
+    }
+
+    /// An attempt that an earlier executor has begun.
+    pub(crate) fn adopted(began: Moment) -> Self {
+        Self {
+            began,
+            ran_before: began.elapsed(),
+            stop_level: watch::Sender::default(),
+            is_handed_over: watch::Sender::default(),
+            is_storing: AtomicBool::new(false),
+            handed_program: Mutex::default(),
+            adopted_environments: Vec::new(),
+            supervisor: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn request_handover(&self) {
+        self.is_handed_over.send_replace(true);
+    }
+
+    pub(crate) fn is_handed_over(&self) -> bool {
+        *self.is_handed_over.borrow()
+    }
+
+    pub(crate) fn set_storing(&self, is_storing: bool) {
+        self.is_storing.store(is_storing, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_storing(&self) -> bool {
+        self.is_storing.load(Ordering::Relaxed)
+    }
+
+    /// Waits until the attempt is to be handed over.
+    pub(crate) async fn handover(&self) {
+        let _ = self.is_handed_over.subscribe().wait_for(|is_wanted| *is_wanted).await;
+    }
+
+    /// Waits until an attempt that runs no program at that time is cancelled or to be handed over.
+    pub(crate) async fn interrupted(&self) -> Result<Outcome, NoOutcome> {
+        tokio::select! {
+            outcome = self.cancelled() => Ok(outcome),
+            () = self.handover() => Err(NoOutcome::HandedOver),
+        }
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        *self.stop_level.borrow() >= StopLevel::Cancel
+    }
+
+    /// Raises the stop level to `level`. Does nothing if it is already as high.
+    pub(crate) fn request_stop(&self, level: StopLevel) {
+        self.stop_level.send_modify(|current| *current = level.max(*current));
+        if level == StopLevel::Stop {
+            self.close_control_pipe();
+        }
+    }
+
+    /// Waits until the stop level is at least `level`.
+    pub(crate) async fn wait_for_stop(&self, level: StopLevel) {
+        // The sender lives as long as this handle, so the wait ends only when the level is reached.
+        let _ = self.stop_level.subscribe().wait_for(|current| *current >= level).await;
+    }
+
+    /// Returns true if the node does not need the outcome.
+    pub(crate) fn is_stopped(&self) -> bool {
+        *self.stop_level.borrow() == StopLevel::Stop
+    }
+
+    /// Waits until the attempt is cancelled, and returns the outcome of one that runs no program at that time.
+    pub(crate) async fn cancelled(&self) -> Outcome {
+        self.wait_for_stop(StopLevel::Cancel).await;
+        Outcome::failure(FailureReason::Signal, CANCELLED.into())
+    }
+
+    /// Stores the node's end of the supervisor's socket, so that a stop reaches the supervisor without the async runtime.
+    pub(crate) fn set_supervisor(&self, socket: Arc<UnixStream>) {
+        *self.supervisor.lock() = Some(socket);
+        if *self.stop_level.borrow() == StopLevel::Stop {
+            self.close_control_pipe();
+        }
+    }
+
+    /// Forgets the supervisor, because it runs the next attempt.
+    pub(crate) fn clear_supervisor(&self) {
+        *self.supervisor.lock() = None;
+    }
+
+    /// Closes the socket for writing. The supervisor reads end of file and kills all processes of the attempt.
+    fn close_control_pipe(&self) {
+        if let Some(socket) = self.supervisor.lock().as_ref() {
+            // An error means that the supervisor has already exited.
+            let _ = socket.shutdown(Shutdown::Write);
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! What an executor may run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use crate::plan::gpu_settings::GpuSettings;
+use crate::plan::launcher::IsolationSettings;
+use crate::runner::environments::EnvironmentSettings;
+use crate::supervisor::docker::setup::DockerSettings;
+
+/// Class of shell scripts.
+pub(crate) const SHELL: &str = "sh";
+/// Class of Python scripts.
+pub(crate) const PYTHON: &str = "python";
+/// Script classes and their interpreters.
+pub(crate) const SCRIPTS: [(&str, &str); 2] = [(SHELL, "sh"), (PYTHON, "python3")];
+
+/// A job class that is served by running a program.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProgramClass {
+    /// Program and arguments. Empty for `sh` and `python`, where the job's payload is the program.
+    pub command: Vec<String>,
+    /// Additional environment variables.
+    pub env: BTreeMap<String, String>,
+    /// Time limit of a run, if the job has none.
+    pub timeout_ms: Option<u64>,
+    /// Memory limit.
+    pub memory_bytes: Option<u64>,
+}
+
+/// Settings of an executor.
+#[derive(Clone, Debug)]
+pub struct ExecutorSettings {
+    /// The name of the node.
+    pub node_name: String,
+    /// Script classes that the node may serve: `sh`, `python`.
+    pub allow: BTreeSet<String>,
+    /// Program classes from the configuration.
+    pub classes: BTreeMap<String, ProgramClass>,
+    /// Environment variables of the node that programs inherit: names, or prefixes followed by `*`.
+    pub inherit_env: Vec<String>,
+    /// File with the keys of secrets.
+    pub secrets_key_file: Option<PathBuf>,
+    /// Whether and how programs are isolated.
+    pub isolation: IsolationSettings,
+    /// Countable resources of this node, in thousandths of a unit.
+    pub resources: BTreeMap<String, u64>,
+    /// The GPUs that programs may use.
+    pub gpus: GpuSettings,
+    /// Folder for the attempts' folders and the records of running supervisors. No other process may use it. It lies
+    /// directly in the node's data folder.
+    pub scratch: PathBuf,
+    /// For jobs with packages.
+    pub environments: EnvironmentSettings,
+    /// This program's executable, which is started as `EXE keeper`.
+    pub supervisor: PathBuf,
+    /// Without it, the containers of jobs are not limited or ended.
+    pub docker: Option<DockerSettings>,
+    /// Has large input files, and takes large output files. Without it, jobs with such files fail.
+    pub files: Option<file_store::FileStore>,
+    /// The node is ephemeral: its programs may get the signal that ends it.
+    pub is_ephemeral: bool,
+}

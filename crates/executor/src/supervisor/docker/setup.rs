@@ -1,0 +1,119 @@
+//! Makes the link, and gives it to jobs.
+
+use std::fs;
+use std::io::{Error, Result};
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+
+use nix::unistd::{AccessFlags, access};
+use protocol::{AttemptRef, ClusterId};
+use system::processes::PROC;
+
+use super::job::DockerJob;
+use super::leftovers::{RECORDS_FOLDER, RetryThread};
+use super::{DOCKER, LINK_ARGUMENT, LINK_FOLDER, NODE_DOCKER, without_links};
+use crate::os::search::{find_program_in, search_path};
+use crate::plan::command::ProgramSpec;
+
+/// Settings of a node that has Docker.
+#[derive(Clone, Debug)]
+pub struct DockerSettings {
+    /// The real `docker`.
+    pub(crate) program: PathBuf,
+    /// For a label of containers.
+    pub(crate) cluster: ClusterId,
+}
+
+impl DockerSettings {
+    /// Returns `None` if the node's `PATH` has no `docker`.
+    #[must_use]
+    pub fn find(cluster: ClusterId) -> Option<Self> {
+        let program = find_program_in(&without_links(&search_path()), DOCKER)?;
+        Some(Self { program: std::path::absolute(program).ok()?, cluster })
+    }
+}
+
+/// The link of a node.
+#[derive(Debug)]
+pub(crate) struct DockerLink {
+    settings: DockerSettings,
+    folder: PathBuf,
+    records: PathBuf,
+    _retries: RetryThread,
+}
+
+impl DockerLink {
+    /// Returns `None` without Docker. Jobs also run if the link cannot be made.
+    pub(crate) fn open(settings: Option<&DockerSettings>, scratch: &Path) -> Option<Self> {
+        let Some(settings) = settings else {
+            let _ = system::folders::remove(&scratch.join(LINK_FOLDER));
+            return None;
+        };
+        let opened = Self::create(settings, scratch);
+        opened
+            .inspect_err(
+                |error| tracing::warn!(%error, "containers will outlive their jobs: no link for docker"),
+            )
+            .ok()
+    }
+
+    fn create(settings: &DockerSettings, scratch: &Path) -> Result<Self> {
+        let scratch = scratch.canonicalize()?;
+        let folder = scratch.join(LINK_FOLDER);
+        if folder.to_str().is_none_or(|name| name.contains(':')) {
+            return Err(Error::other(format!("{} cannot be a part of PATH", folder.display())));
+        }
+        fs::create_dir_all(&folder)?;
+        write_link(&folder.join(DOCKER))?;
+        write_link(&folder.join(NODE_DOCKER))?;
+        let records = scratch.join(RECORDS_FOLDER);
+        let retries = RetryThread::start(&records)?;
+        Ok(Self { settings: settings.clone(), folder, records, _retries: retries })
+    }
+
+    /// Puts the link first in the program's `PATH`. A sandbox hides both the link and the daemon's socket.
+    pub(crate) fn give_to(&self, program: &mut ProgramSpec, attempt: AttemptRef) {
+        if program.options.sandbox.is_some() {
+            return;
+        }
+        let job = DockerJob {
+            cluster: self.settings.cluster,
+            attempt,
+            memory_bytes: program.request.memory_bytes,
+            program: self.settings.program.clone(),
+            records: self.records.clone(),
+        };
+        job.add_link(&mut program.request);
+        program.options.docker = Some(job);
+    }
+
+    /// Makes the link the real `docker`, for the jobs that continue under a release without links.
+    pub(crate) fn bypass(&self) -> Result<()> {
+        let link = self.folder.join(DOCKER);
+        let draft = new_draft(&link);
+        symlink(&self.settings.program, &draft)?;
+        fs::rename(draft, link)
+    }
+}
+
+/// Replaces a link in one step, because jobs use it during a restart.
+fn write_link(link: &Path) -> Result<()> {
+    // This leads to the running program even after its file is replaced, and to the next one after a restart.
+    let program = format!("{PROC}/{}/exe", std::process::id());
+    // A script stays `docker` for a caller that resolves symbolic links. A shell as its interpreter would drop some variables.
+    let draft = new_draft(link);
+    fs::write(&draft, format!("#!{program} {LINK_ARGUMENT}\n"))?;
+    fs::set_permissions(&draft, fs::Permissions::from_mode(0o755))?;
+    if access(&draft, AccessFlags::X_OK).is_err() {
+        // The disk is mounted with `noexec`.
+        fs::remove_file(&draft)?;
+        symlink(program, &draft)?;
+    }
+    fs::rename(draft, link)
+}
+
+fn new_draft(link: &Path) -> PathBuf {
+    let draft = link.with_extension("new");
+    let _ = fs::remove_file(&draft);
+    draft
+}
