@@ -24,7 +24,6 @@ pub(crate) mod start;
 mod watch;
 
 use std::env;
-use std::ffi::OsString;
 use std::fs;
 use std::io::{Result, Write};
 use std::os::unix::process::ExitStatusExt;
@@ -45,7 +44,7 @@ use self::memory::{MemoryMeter, OomKillCounter};
 use self::script_memory::ScriptMemory;
 use self::watch::{WatchEnd, WatchedProgram};
 use crate::os::attempt_cgroup::AttemptCgroup;
-use crate::plan::control::{AttemptReport, ExitReport, MemoryKill, POOLED};
+use crate::plan::control::{AttemptReport, ExitReport, MemoryKill};
 use crate::plan::launcher::NOT_LAUNCHED;
 use crate::runner::no_outcome::lacking;
 use crate::supervisor::docker::job::JobFile;
@@ -60,18 +59,16 @@ const REUSE_BYTES: usize = 256 << 10;
 /// Nice value of programs. It gives them a lower priority than the node.
 const NICE: i32 = 10;
 
-/// Runs the supervisor. `args` follow the argument `keeper`: [`POOLED`], or the attempt's name from a node of version 0.1.0. Such a
-/// node starts the executable on disk, which may be newer, and one supervisor for each attempt.
+/// Runs the supervisor.
 #[must_use]
-pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let is_pooled = args.into_iter().next().is_some_and(|word| word == POOLED);
+pub fn main() -> ExitCode {
     let run = |mut supervisor: Supervisor| {
-        let ended = supervisor.run(is_pooled);
+        let ended = supervisor.run();
         drop(supervisor.server);
         supervisor.limits.end();
         ended
     };
-    match Supervisor::new(is_pooled).and_then(run) {
+    match Supervisor::new().and_then(run) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // If the node is gone, nobody reads this.
@@ -118,19 +115,19 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    fn new(is_pooled: bool) -> Result<Self> {
+    fn new() -> Result<Self> {
         close_inherited();
         setsid()?;
         set_child_subreaper(true)?;
         let folder = AttemptFolder::new(env::current_dir()?);
         let oom_kills = OomKillCounter::new(Path::new("/"));
         let limits = InheritedLimits::new();
-        let (node, server) = (NodeConnection::open(is_pooled)?, ForkServer::default());
+        let (node, server) = (NodeConnection::open()?, ForkServer::default());
         Ok(Self { node, folder, oom_kills, limits, server, docker: JobFile::default(), starts: 0 })
     }
 
     /// Runs programs until the node closes the socket or asks the supervisor to stop.
-    fn run(&mut self, is_pooled: bool) -> Result<()> {
+    fn run(&mut self) -> Result<()> {
         loop {
             let wakeup = self.node.wait(None, PollTimeout::NONE)?;
             if wakeup.must_stop {
@@ -140,15 +137,14 @@ impl Supervisor {
                 continue;
             }
             let start = match self.node.receive() {
-                Some(NodeMessage::Start(start)) => start,
+                Ok(NodeMessage::Start(start)) => start,
                 // The program had ended before the node asked for its end.
-                Some(NodeMessage::Term(_)) => continue,
-                None => return Ok(()),
+                Ok(NodeMessage::Term(_)) => continue,
+                Err(_) => return Ok(()),
             };
             let report = self.run_program(*start)?;
             // Sending fails if the node is gone or has closed its socket. After an abandoned watch, neither is an error.
-            let sent = if is_pooled { self.node.send(&report) } else { self.node.send(&report.exit) };
-            if !is_pooled || !report.is_reusable || sent.is_err() {
+            if self.node.send(&report).is_err() || !report.is_reusable {
                 return Ok(());
             }
         }
@@ -239,7 +235,7 @@ fn end_cgroup(cgroup: &AttemptCgroup, program: &mut WatchedProgram<'_>, limit_by
 }
 
 fn not_started(start: &ProgramStart, error: &std::io::Error) -> ExitReport {
-    match lacking(error).filter(|_| start.options.understands_lacks) {
+    match lacking(error) {
         Some(what) => ExitReport::Lacks { what: what.to_owned() },
         None if start.options.sandbox.is_some() => {
             ExitReport::NotStarted { error: format!("{NOT_LAUNCHED}: {error}") }

@@ -46,7 +46,7 @@ fn main() -> ExitCode {
     }
     // Each attempt starts a supervisor process, which must not spend time on parsing the command line.
     if std::env::args_os().nth(1).is_some_and(|word| word == "keeper") {
-        return executor::supervisor::main(std::env::args_os().skip(2));
+        return executor::supervisor::main();
     }
     if std::env::args_os().nth(1).is_some_and(|word| word == executor::supervisor::chunk::RUNNER) {
         return executor::supervisor::chunk::main(std::env::args_os().skip(2));

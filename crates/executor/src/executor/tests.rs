@@ -63,7 +63,7 @@ extern "C" fn before_main() {
     let args: Vec<OsString> = std::env::args_os().skip(1).collect();
     match args.first().and_then(|word| word.to_str()) {
         Some("keeper") => {
-            let code = crate::supervisor::main(args.into_iter().skip(1));
+            let code = crate::supervisor::main();
             std::process::exit(i32::from(code != std::process::ExitCode::SUCCESS));
         }
         Some(chunk::RUNNER) => {

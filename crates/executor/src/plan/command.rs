@@ -107,7 +107,6 @@ impl ExecutorSettings {
         let options = StartOptions {
             interpreter_arg,
             open_files: open_files::limit_at_start(),
-            understands_lacks: true,
             workdir: real_workdir(spec, sandbox.as_ref()),
             executables: spec.extensions.executables.clone(),
             nice: spec.extensions.nice,

@@ -6,12 +6,9 @@
 //! node ◀────────────────────────────────────────────── length, AttemptReport ───────── supervisor     end of file: it is gone
 //! ```
 //! Lengths and numbers have 4 bytes, little-endian. Requests and reports are encoded with postcard.
-//!
-//! A node of version 0.1.0 starts one supervisor for each attempt. It sends the length and the request without `START`, then
-//! `TERM_REQUEST` alone, and reads an [`ExitReport`].
 
 use std::collections::BTreeMap;
-use std::io::{Error, ErrorKind, Read, Result};
+use std::io::{Error, ErrorKind, Result};
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -48,16 +45,13 @@ pub(crate) struct StartRequest {
     pub(crate) cgroup: Option<(PathBuf, String)>,
 }
 
-/// Further options, sent after the [`StartRequest`] in the same frame. A node of version 0.1.0 sends none. Such a node starts
-/// the executable on disk as its supervisor, which may be a newer version.
+/// Further options, sent after the [`StartRequest`] in the same frame.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct StartOptions {
     /// Argument between the interpreter and the path of the script.
     pub(crate) interpreter_arg: Option<String>,
     /// Most files that the program may have open. `None` means the same limit as the supervisor's.
     pub(crate) open_files: Option<u64>,
-    /// True if the node understands [`ExitReport::Lacks`].
-    pub(crate) understands_lacks: bool,
     /// Working directory of the program. `None` means [`WORK`].
     pub(crate) workdir: Option<PathBuf>,
     /// Names of files to make executable. Files that begin with `#!` are executable anyway.
@@ -90,18 +84,15 @@ pub(crate) const WORK: &str = "work";
 /// Name of the standard input in a prepared folder.
 pub(crate) const STDIN: &str = "stdin";
 
-/// Argument of a supervisor that runs one attempt after another.
-pub(crate) const POOLED: &str = "pooled";
-
 /// Message byte: start a program.
 const START: u8 = b'S';
 /// Message byte: send TERM to the program's process group now, and KILL after the grace period.
-pub(crate) const TERM_REQUEST: u8 = b'T';
+const TERM_REQUEST: u8 = b'T';
 
-/// Length of the first part of each message to a pooled supervisor.
+/// Length of the first part of each message to a supervisor.
 pub(crate) const HEADER_BYTES: usize = 5;
 
-/// First part of a message to a pooled supervisor.
+/// First part of a message to a supervisor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Header {
     /// A start request of this length follows.
@@ -116,7 +107,7 @@ pub(crate) enum Header {
     },
 }
 
-/// Report of a pooled supervisor on one attempt.
+/// Report of a supervisor on one attempt.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AttemptReport {
     /// How the program ended.
@@ -189,20 +180,20 @@ pub(crate) fn frame<T: Serialize>(value: &T) -> Result<Vec<u8>> {
     Ok([&length[..], &body].concat())
 }
 
-/// Encodes a start request for a pooled supervisor.
+/// Encodes a start request for a supervisor.
 pub(crate) fn start_message(request: &StartRequest, options: &StartOptions) -> Result<Vec<u8>> {
     let mut bytes = vec![START];
     bytes.extend(frame(&(request, options))?);
     Ok(bytes)
 }
 
-/// Encodes the request to end a program of a pooled supervisor.
+/// Encodes the request to end a program of a supervisor.
 pub(crate) fn term_message(start_number: u32) -> [u8; HEADER_BYTES] {
     let [a, b, c, d] = start_number.to_le_bytes();
     [TERM_REQUEST, a, b, c, d]
 }
 
-/// Decodes the first part of a message to a pooled supervisor.
+/// Decodes the first part of a message to a supervisor.
 pub(crate) fn parse_header([kind, number @ ..]: [u8; HEADER_BYTES]) -> Result<Header> {
     match kind {
         START => Ok(Header::Start { body_bytes: body_bytes(number)? }),
@@ -212,7 +203,7 @@ pub(crate) fn parse_header([kind, number @ ..]: [u8; HEADER_BYTES]) -> Result<He
 }
 
 /// Decodes the length in front of a message and checks it against [`FRAME_BYTES`].
-pub(crate) fn body_bytes(length: [u8; 4]) -> Result<usize> {
+fn body_bytes(length: [u8; 4]) -> Result<usize> {
     let length = u32::from_le_bytes(length) as usize;
     if length > FRAME_BYTES {
         return Err(Error::new(
@@ -240,26 +231,6 @@ pub(crate) fn parse_report(body: &[u8]) -> Result<AttemptReport> {
     parse(&[body, &[0]].concat())
 }
 
-/// Waits for the start request of a node that starts one supervisor for each attempt.
-pub(crate) fn receive_start(from: &mut impl Read) -> Result<(StartRequest, StartOptions)> {
-    parse_start(&receive_body(from)?)
-}
-
-/// Decodes a start request. Options are the defaults if the node sent none.
-pub(crate) fn parse_start(body: &[u8]) -> Result<(StartRequest, StartOptions)> {
-    let (request, rest) = postcard::take_from_bytes(body).map_err(Error::other)?;
-    let options = if rest.is_empty() { StartOptions::default() } else { parse(rest)? };
-    Ok((request, options))
-}
-
-fn receive_body(from: &mut impl Read) -> Result<Vec<u8>> {
-    let mut length = [0; 4];
-    from.read_exact(&mut length)?;
-    let mut body = vec![0; body_bytes(length)?];
-    from.read_exact(&mut body)?;
-    Ok(body)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -268,10 +239,9 @@ mod tests {
     fn a_report_reads_back_and_a_huge_length_is_refused() {
         let report = ExitReport::NotStarted { error: "no such file".into() };
         let bytes = frame(&report).unwrap();
-        let receive = |mut bytes: &[u8]| parse::<ExitReport>(&receive_body(&mut bytes)?);
-        assert_eq!(receive(&bytes).unwrap(), report);
-        assert!(receive(&bytes[..bytes.len() - 1]).is_err());
-        assert!(receive(&[255_u8; 64]).is_err());
+        assert_eq!(parse::<ExitReport>(framed(&bytes).unwrap().unwrap()).unwrap(), report);
+        assert_eq!(framed(&bytes[..bytes.len() - 1]).unwrap(), None);
+        assert!(framed(&[255_u8; 64]).is_err());
     }
 
     #[test]
@@ -285,39 +255,10 @@ mod tests {
     }
 
     #[test]
-    fn messages_to_a_pooled_supervisor_begin_with_their_kind() {
+    fn messages_to_a_supervisor_begin_with_their_kind() {
         assert_eq!(parse_header(term_message(7)).unwrap(), Header::Term { start_number: 7 });
         assert_eq!(parse_header([START, 7, 0, 0, 0]).unwrap(), Header::Start { body_bytes: 7 });
         assert!(parse_header([START, 255, 255, 255, 255]).is_err(), "too long");
         assert!(parse_header([0; HEADER_BYTES]).is_err());
-    }
-
-    #[test]
-    fn a_request_of_an_earlier_version_has_no_options() {
-        let request = StartRequest {
-            program: "/bin/sh".into(),
-            script: None,
-            args: vec!["-c".into()],
-            env: BTreeMap::new(),
-            stdin: None,
-            files: BTreeMap::new(),
-            memory_bytes: 7,
-            cgroup: None,
-        };
-        let options = StartOptions {
-            interpreter_arg: Some("-e".into()),
-            open_files: Some(1_024),
-            ..StartOptions::default()
-        };
-        let (read, read_options) = receive_start(&mut &frame(&(&request, &options)).unwrap()[..]).unwrap();
-        assert_eq!(
-            (read.memory_bytes, read_options.interpreter_arg.as_deref(), read_options.open_files),
-            (7, Some("-e"), Some(1_024))
-        );
-        let (read, read_options) = receive_start(&mut &frame(&request).unwrap()[..]).unwrap();
-        assert_eq!(
-            (read.args, read_options.interpreter_arg, read_options.open_files),
-            (request.args, None, None)
-        );
     }
 }

@@ -35,7 +35,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::os::descriptors::{self, Descriptor};
 use crate::os::orphans::{self, OrphanSessions};
 use crate::os::stuck::StuckProcesses;
-use crate::plan::control::{self, AttemptReport, ExitReport, POOLED, WORK};
+use crate::plan::control::{self, AttemptReport, ExitReport, WORK};
 use crate::plan::preload::PreloadKey;
 use crate::supervisor::SWEEP_TIMEOUT;
 use crate::supervisor::docker::leftovers::{self, RECORDS_FOLDER};
@@ -291,7 +291,7 @@ impl Supervisor {
         ours.set_nonblocking(true)?;
         let socket = UnixStream::from_std(ours)?;
         let mut child = Command::new(executable)
-            .args(["keeper", POOLED])
+            .args(["keeper", "pooled"])
             .env_clear()
             .current_dir(folder)
             .stdin(Stdio::from(OwnedFd::from(theirs)))

@@ -46,15 +46,13 @@ pub(super) struct Wakeup {
 pub(super) struct NodeConnection {
     socket: UnixStream,
     signals: SignalFd,
-    is_pooled: bool,
-    has_started: bool,
     /// A signal has asked the supervisor to stop.
     was_signalled: Cell<bool>,
 }
 
 impl NodeConnection {
     /// Blocks the signals that [`NodeConnection::wait`] reports. Child processes must unblock them.
-    pub(super) fn open(is_pooled: bool) -> Result<Self> {
+    pub(super) fn open() -> Result<Self> {
         let socket = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
         let mut mask = SigSet::empty();
         for signal in [Signal::SIGCHLD, Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP] {
@@ -62,7 +60,7 @@ impl NodeConnection {
         }
         mask.thread_block()?;
         let signals = SignalFd::with_flags(&mask, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
-        Ok(Self { socket, signals, is_pooled, has_started: false, was_signalled: Cell::new(false) })
+        Ok(Self { socket, signals, was_signalled: Cell::new(false) })
     }
 
     /// Waits for a message, a signal, something to read on `other`, or the end of `timeout`.
@@ -123,14 +121,8 @@ impl NodeConnection {
         Ok(must_stop)
     }
 
-    /// Reads the next message. Returns `None` if the node is gone, has closed the socket, or sends something else.
-    pub(super) fn receive(&mut self) -> Option<NodeMessage> {
-        let received = if self.is_pooled { self.receive_pooled() } else { self.receive_single() };
-        // If the node closed its end without reading everything, an error means the same as end of file.
-        received.ok()
-    }
-
-    fn receive_pooled(&mut self) -> Result<NodeMessage> {
+    /// Reads the next message. Fails if the node is gone, has closed the socket, or sends something else.
+    pub(super) fn receive(&mut self) -> Result<NodeMessage> {
         let mut header = [0; control::HEADER_BYTES];
         let (read, outputs) = descriptors::receive(self.socket.as_fd(), &mut header)?;
         if read == 0 {
@@ -144,7 +136,7 @@ impl NodeConnection {
                     <[OwnedFd; 2]>::try_from(outputs).map_err(|_| Error::from(ErrorKind::InvalidData))?;
                 let mut body = vec![0; body_bytes];
                 self.socket.read_exact(&mut body)?;
-                let (request, options) = control::parse_start(&body)?;
+                let (request, options) = control::parse(&body)?;
                 let outputs = Some((stdout, stderr));
                 Ok(NodeMessage::Start(Box::new(ProgramStart {
                     request,
@@ -153,26 +145,6 @@ impl NodeConnection {
                     bytes: body_bytes,
                 })))
             }
-        }
-    }
-
-    /// Reads a message of a node of version 0.1.0, which starts one supervisor for each attempt.
-    fn receive_single(&mut self) -> Result<NodeMessage> {
-        if !std::mem::replace(&mut self.has_started, true) {
-            let (request, options) = control::receive_start(&mut self.socket)?;
-            return Ok(NodeMessage::Start(Box::new(ProgramStart {
-                request,
-                options,
-                outputs: None,
-                bytes: 0,
-            })));
-        }
-        let mut message = [0];
-        self.socket.read_exact(&mut message)?;
-        if message == [control::TERM_REQUEST] {
-            Ok(NodeMessage::Term(1))
-        } else {
-            Err(ErrorKind::InvalidData.into())
         }
     }
 

@@ -133,10 +133,10 @@ impl<'a> WatchedProgram<'a> {
             }
             if wakeup.has_message {
                 match node.receive() {
-                    Some(NodeMessage::Term(number)) if number == self.start_number => self.terminate(),
-                    Some(NodeMessage::Term(_)) => {}
+                    Ok(NodeMessage::Term(number)) if number == self.start_number => self.terminate(),
+                    Ok(NodeMessage::Term(_)) => {}
                     // A node starts the next program only after the report on this one.
-                    Some(NodeMessage::Start(_)) | None => return Ok(WatchEnd::Abandoned),
+                    Ok(NodeMessage::Start(_)) | Err(_) => return Ok(WatchEnd::Abandoned),
                 }
             }
         }

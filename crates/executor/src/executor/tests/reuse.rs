@@ -1,11 +1,7 @@
 //! Tests of supervisors that run one attempt after another.
 
-use std::io::Read;
-use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixStream;
-
 use super::*;
-use crate::plan::control::{ExitReport, StartRequest, body_bytes, frame, parse};
+use crate::plan::control::{ExitReport, StartRequest};
 use crate::runner::pool::SupervisorPool;
 
 /// Runs a script that prints the pid of its supervisor first. Returns that pid and the rest of the output.
@@ -114,39 +110,4 @@ fn request(program: &str) -> StartRequest {
         memory_bytes: 0,
         cgroup: None,
     }
-}
-
-/// A node of version 0.1.0 starts the executable on disk, which may be this one after an upgrade.
-#[test]
-fn a_node_of_the_released_version_gets_a_supervisor_for_one_attempt() {
-    let folder = TempDir::new().unwrap();
-    fs::create_dir(folder.path().join("work")).unwrap();
-    let (mut ours, theirs) = UnixStream::pair().unwrap();
-    let mut supervisor = Command::new(std::env::current_exe().unwrap())
-        .args(["keeper", "7.1"])
-        .current_dir(folder.path())
-        .stdin(Stdio::from(OwnedFd::from(theirs)))
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let script = "trap 'echo ended; exit 5' TERM; echo ready; while :; do sleep 0.01; done";
-    let request = StartRequest { args: vec!["-c".into(), script.into()], ..request("sh") };
-    std::io::Write::write_all(&mut ours, &frame(&request).unwrap()).unwrap();
-    let mut stdout = supervisor.stdout.take().unwrap();
-    stdout.read_exact(&mut [0; 6]).unwrap();
-    std::io::Write::write_all(&mut ours, b"T").unwrap();
-    let mut length = [0; 4];
-    ours.read_exact(&mut length).unwrap();
-    let mut body = vec![0; body_bytes(length).unwrap()];
-    ours.read_exact(&mut body).unwrap();
-    let report: ExitReport = parse(&body).unwrap();
-    assert!(
-        matches!(report, ExitReport::Ended { exit_code: Some(5), term_sent: true, left: false, .. }),
-        "{report:?}"
-    );
-    assert!(supervisor.wait().unwrap().success());
-    let mut rest = String::new();
-    stdout.read_to_string(&mut rest).unwrap();
-    assert_eq!(rest, "ended\n");
 }

@@ -189,7 +189,6 @@ impl Uv {
             request: StartRequest { program: self.program.clone(), args, env, ..StartRequest::default() },
             options: StartOptions {
                 open_files: open_files::limit_at_start(),
-                understands_lacks: true,
                 sandbox,
                 ..StartOptions::default()
             },
