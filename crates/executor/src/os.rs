@@ -10,6 +10,7 @@ pub(crate) mod nfs;
 pub(crate) mod node_cgroup;
 pub(crate) mod orphans;
 pub(crate) mod reaping;
+pub(crate) mod remaining;
 pub(crate) mod search;
 pub(crate) mod stuck;
 pub(crate) mod usage;

@@ -51,8 +51,6 @@ use crate::supervisor::docker::job::JobFile;
 
 /// Grace period between TERM and KILL, unless the job names one.
 pub(crate) const GRACE_PERIOD: Duration = Duration::from_millis(protocol::limits::DEFAULT_KILL_GRACE_MS);
-/// Longest time for killing the remaining processes.
-pub(crate) const SWEEP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest start request after which a supervisor is used again. Memory of the supervisor counts for the programs it starts, and a
 /// longer request may leave some behind.
 const REUSE_BYTES: usize = 256 << 10;
@@ -191,21 +189,22 @@ impl Supervisor {
         drop(start);
         let measured_bytes = if cgroup.is_some() { 0 } else { limit_bytes };
         let meter = MemoryMeter::new(measured_bytes, Instant::now());
-        let mut program = WatchedProgram::new(pid, self.starts, meter, kill_grace, &mut self.server);
+        let mut program =
+            WatchedProgram::new(pid, self.starts, meter, kill_grace, &mut self.server, &self.node);
         program.launch = launch;
         program.script_memory = script_memory;
         program.cgroup_peak = peak;
         program.kill_after = kill_after;
-        let has_ended = program.watch(&mut self.node).is_ok_and(|end| end == WatchEnd::Ended);
+        let has_ended = program.watch().is_ok_and(|end| end == WatchEnd::Ended);
         program.note_usage();
         let signal_wait = is_ephemeral.then(|| program.signal_wait());
-        let killed = if has_ended { program.left_running(&self.node) } else { None };
+        let killed = if has_ended { program.left_running() } else { None };
         cgroup.iter().for_each(AttemptCgroup::kill);
         // Runs even after an error of `watch`, so that no process remains.
-        let left = program.kill_remaining(&self.node);
+        let left = program.kill_remaining();
         let killed_in_cgroup = cgroup.is_some_and(|cgroup| end_cgroup(&cgroup, &mut program, limit_bytes));
         if let Some(wait) = signal_wait {
-            program.doubt_success(&self.node, wait);
+            program.doubt_success(wait);
         }
         let left = containers::end(&self.docker, &mut program, has_ended, killed.is_some()) || left;
         let kernel_killed = || killed_in_cgroup || self.oom_kills.has_killed();

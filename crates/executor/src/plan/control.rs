@@ -15,6 +15,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::os::remaining::KilledProcesses;
 use crate::plan::conda::Activation;
 use crate::plan::launcher::Sandbox;
 use crate::plan::preload::PreloadKey;
@@ -118,14 +119,6 @@ pub(crate) struct AttemptReport {
     pub(crate) is_reusable: bool,
     /// What the program had left running. A supervisor of version 0.4.0 does not send this field.
     pub(crate) killed: Option<KilledProcesses>,
-}
-
-/// The processes that still ran when their program had exited.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct KilledProcesses {
-    pub(crate) count: u64,
-    /// The name of the first one.
-    pub(crate) name: String,
 }
 
 /// Result of an attempt. The supervisor sends it after it has killed all remaining processes.

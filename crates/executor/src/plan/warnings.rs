@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use protocol::{EXEC_SCRIPT, JobSpec, Warning, WarningCode};
 
-use crate::plan::control::KilledProcesses;
+use crate::os::remaining::KilledProcesses;
 
 /// Longest name or path in a warning.
 const NAME_BYTES: usize = 200;

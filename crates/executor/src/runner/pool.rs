@@ -34,10 +34,10 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::os::descriptors::{self, Descriptor};
 use crate::os::orphans::{self, OrphanSessions};
+use crate::os::remaining::SWEEP_TIMEOUT;
 use crate::os::stuck::StuckProcesses;
 use crate::plan::control::{self, AttemptReport, ExitReport, WORK};
 use crate::plan::preload::PreloadKey;
-use crate::supervisor::SWEEP_TIMEOUT;
 use crate::supervisor::docker::leftovers::{self, RECORDS_FOLDER};
 
 /// Longest time for a supervisor to accept a start request.

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::executor::builtin::{silence_error, timeout_text};
 use crate::executor::resource_units::HeldUnits;
 use crate::os::moment::Moment;
+use crate::os::remaining::SWEEP_TIMEOUT;
 use crate::os::search::OWN_PROGRAM;
 use crate::os::usage::{UsageMeter, is_inherited_peak};
 use crate::output::OutputCapture;
@@ -29,7 +30,7 @@ use crate::runner::pool::{OutputPipes, Supervisor, SupervisorPool};
 use crate::runner::running::{CANCELLED, RunningAttempt, StopLevel};
 use crate::runner::shares::Shares;
 use crate::runner::workdir::{TimeLimit, WatchedWorkdir};
-use crate::supervisor::{GRACE_PERIOD, SWEEP_TIMEOUT};
+use crate::supervisor::GRACE_PERIOD;
 pub(crate) use handover::HandedProgram;
 
 /// Time for a supervisor to report an attempt that must end, in addition to the grace period and the killing of leftovers.

@@ -220,7 +220,7 @@ impl<'a> Runner<'a> {
         let attempt = self.job_attempt.saturating_add(round - self.first_round);
         let began = Instant::now();
         let began_at = SystemTime::now();
-        let exit = self.start(item, attempt, record)?.wait(&mut self.signals)?;
+        let exit = self.start(item, attempt, record)?.wait()?;
         record.ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         // After a stop, the grace period is for the item's record, and the supervisor ends the containers.
         let docker = self.docker.as_ref().filter(|_| !self.signals.is_stopped());
@@ -249,7 +249,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Starts an item as the supervisor would start its job: a typed command without a shell if that makes no difference.
-    fn start(&self, item: &Item, attempt: u32, record: &mut Record) -> Result<ItemProcess> {
+    fn start(&self, item: &Item, attempt: u32, record: &mut Record) -> Result<ItemProcess<'_>> {
         let text = with_unix_line_ends(&Bytes::copy_from_slice(self.plan.script_of(item).as_bytes()));
         let mut script = plan_script(self.shell.clone(), &text, is_program);
         let named = plan_script(self.shell.clone(), &text, |_| true).program;
@@ -287,13 +287,13 @@ impl<'a> Runner<'a> {
             let mut direct = command(&path);
             direct.arg0(&request.args[0]).args(&request.args[1..]).env("PWD", self.folder.current());
             // After any error, the shell gives its own message and exit code.
-            if let Ok(process) = ItemProcess::start(direct, &self.mask) {
+            if let Ok(process) = ItemProcess::start(direct, &self.mask, &self.signals) {
                 return Ok(process);
             }
         }
         let mut interpreter = command(&request.program);
         interpreter.args(script.first_arg).arg(self.folder.write_script(&script.text)?).args(&request.args);
-        ItemProcess::start(interpreter, &self.mask)
+        ItemProcess::start(interpreter, &self.mask, &self.signals)
     }
 
     /// Whether the node would override this variable in the `env` of a job.

@@ -122,20 +122,20 @@ impl NodeConnection {
     }
 
     /// Reads the next message. Fails if the node is gone, has closed the socket, or sends something else.
-    pub(super) fn receive(&mut self) -> Result<NodeMessage> {
+    pub(super) fn receive(&self) -> Result<NodeMessage> {
         let mut header = [0; control::HEADER_BYTES];
         let (read, outputs) = descriptors::receive(self.socket.as_fd(), &mut header)?;
         if read == 0 {
             return Err(Error::from(ErrorKind::UnexpectedEof));
         }
-        self.socket.read_exact(&mut header[read..])?;
+        (&self.socket).read_exact(&mut header[read..])?;
         match control::parse_header(header)? {
             control::Header::Term { start_number } => Ok(NodeMessage::Term(start_number)),
             control::Header::Start { body_bytes } => {
                 let [stdout, stderr] =
                     <[OwnedFd; 2]>::try_from(outputs).map_err(|_| Error::from(ErrorKind::InvalidData))?;
                 let mut body = vec![0; body_bytes];
-                self.socket.read_exact(&mut body)?;
+                (&self.socket).read_exact(&mut body)?;
                 let (request, options) = control::parse(&body)?;
                 let outputs = Some((stdout, stderr));
                 Ok(NodeMessage::Start(Box::new(ProgramStart {

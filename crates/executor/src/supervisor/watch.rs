@@ -10,27 +10,19 @@ use nix::poll::PollTimeout;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::{Pid, getpid};
-use system::processes::{PROC, catches_signal, name, stat, tree};
+use system::processes::{PROC, catches_signal, stat};
 
 use super::connection::{NodeConnection, NodeMessage};
 use super::fork_server::ForkServer;
 use super::memory::MemoryMeter;
 use super::script_memory::ScriptMemory;
-use super::{GRACE_PERIOD, SWEEP_TIMEOUT, isolated};
+use super::{GRACE_PERIOD, isolated};
 use crate::os::cgroup_peak::CgroupPeak;
 use crate::os::reaping::{ProcessUsage, Reaped, reap};
-use crate::plan::control::{KilledProcesses, MemoryKill};
+use crate::os::remaining::{KilledProcesses, Remaining, descendants};
+use crate::plan::control::MemoryKill;
 use crate::plan::launcher::Launch;
 
-/// Pause between two passes that kill remaining processes.
-pub(super) const SWEEP_PAUSE_MS: u16 = 10;
-/// Most processes that one such pass handles.
-pub(super) const SWEEP_PROCESSES: usize = 100_000;
-
-/// Time for the processes that a program has left to end by themselves, as helpers do when their pipe is closed.
-pub(super) const HELPER_WAIT: Duration = Duration::from_millis(50);
-/// The same while one of them is busy: it may be on its way out, on a slow machine.
-pub(super) const BUSY_HELPER_WAIT: Duration = Duration::from_millis(500);
 /// How long the success of a program that catches TERM waits for that signal to reach the supervisor too.
 const SIGNAL_WAIT: Duration = Duration::from_millis(500);
 /// The longest such wait, for a program that has run long.
@@ -50,6 +42,7 @@ pub(super) struct WatchedProgram<'a> {
     pid: Pid,
     /// If it has a process, that is the program's parent, or the program itself if it is reused.
     server: &'a mut ForkServer,
+    node: &'a NodeConnection,
     /// Number of this start, by which the node names it.
     start_number: u32,
     /// The grace period, if the job has named one.
@@ -82,10 +75,12 @@ impl<'a> WatchedProgram<'a> {
         meter: Option<MemoryMeter>,
         kill_grace: Option<Duration>,
         server: &'a mut ForkServer,
+        node: &'a NodeConnection,
     ) -> Self {
         Self {
             pid,
             server,
+            node,
             start_number,
             kill_grace,
             kill_after: None,
@@ -105,7 +100,7 @@ impl<'a> WatchedProgram<'a> {
     }
 
     /// Waits for the program's end. Passes on the node's request to end it.
-    pub(super) fn watch(&mut self, node: &mut NodeConnection) -> Result<WatchEnd> {
+    pub(super) fn watch(&mut self) -> Result<WatchEnd> {
         loop {
             if self.reap_orphans()? && !self.is_group_ending() {
                 return Ok(WatchEnd::Ended);
@@ -127,12 +122,12 @@ impl<'a> WatchedProgram<'a> {
                 // `kill_remaining` kills the program at once. During a grace period it could take more memory.
                 return Ok(WatchEnd::Ended);
             }
-            let wakeup = node.wait(self.server.socket(), self.timeout(now)?)?;
+            let wakeup = self.node.wait(self.server.socket(), self.timeout(now)?)?;
             if wakeup.must_stop {
                 return Ok(WatchEnd::Abandoned);
             }
             if wakeup.has_message {
-                match node.receive() {
+                match self.node.receive() {
                     Ok(NodeMessage::Term(number)) if number == self.start_number => self.terminate(),
                     Ok(NodeMessage::Term(_)) => {}
                     // A node starts the next program only after the report on this one.
@@ -199,42 +194,23 @@ impl<'a> WatchedProgram<'a> {
 
     /// Lets a success count as an end by TERM if the supervisor gets a signal to stop within `wait`. All processes get it when an
     /// allocation ends, in no fixed order, so the program has probably saved half of its work.
-    pub(super) fn doubt_success(&mut self, node: &NodeConnection, wait: Duration) {
+    pub(super) fn doubt_success(&mut self, wait: Duration) {
         let has_succeeded = !self.term_sent && self.status.is_some_and(|status| status.success());
-        if has_succeeded && node.is_signalled_within(wait) {
+        if has_succeeded && self.node.is_signalled_within(wait) {
             self.status = Some(ExitStatus::from_raw(Signal::SIGTERM as i32));
         }
     }
 
     /// Returns what a program that has exited by itself leaves running. Waits briefly for processes that are ending anyway.
-    pub(super) fn left_running(&mut self, node: &NodeConnection) -> Option<KilledProcesses> {
+    pub(super) fn left_running(&mut self) -> Option<KilledProcesses> {
         if self.term_sent || self.memory.is_some() {
             return None;
         }
-        let began = Instant::now();
-        loop {
-            self.is_gone = self.reap_all();
-            if self.is_gone || self.status.is_none_or(|status| status.code().is_none()) {
-                return None;
-            }
-            let mut living = Vec::new();
-            let mut timeout = HELPER_WAIT;
-            for pid in self.own_processes() {
-                let Some(stat) = stat(Path::new(PROC), pid.as_raw()).filter(|stat| !stat.zombie) else {
-                    continue;
-                };
-                if stat.is_busy {
-                    timeout = BUSY_HELPER_WAIT;
-                }
-                living.push(pid);
-            }
-            let first = living.first()?;
-            if began.elapsed() >= timeout {
-                let name = name(Path::new(PROC), first.as_raw())?;
-                return Some(KilledProcesses { count: living.len() as u64, name });
-            }
-            node.wait_for_signal(SWEEP_PAUSE_MS);
+        self.is_gone = self.reap_all();
+        if self.is_gone || self.status.is_none_or(|status| status.code().is_none()) {
+            return None;
         }
+        self.wait_for_helpers(Self::own_processes)
     }
 
     /// The processes of the program, without those of its launcher.
@@ -329,36 +305,28 @@ impl<'a> WatchedProgram<'a> {
 
     /// Returns the descendants of the supervisor, without its fork server.
     fn processes(&self) -> Vec<Pid> {
-        let all = tree(Path::new(PROC), getpid().as_raw(), SWEEP_PROCESSES).into_iter().skip(1);
-        all.map(Pid::from_raw).filter(|pid| Some(*pid) != self.server.pid()).collect()
+        descendants().into_iter().filter(|pid| Some(*pid) != self.server.pid()).collect()
     }
 
     /// Kills the process group and all descendants. Returns true if some processes could not be killed.
-    pub(super) fn kill_remaining(&mut self, node: &NodeConnection) -> bool {
+    pub(super) fn kill_remaining(&mut self) -> bool {
         if self.is_gone {
             return false;
         }
-        let end = Instant::now() + SWEEP_TIMEOUT;
         // After the program is reaped, only the members of its group keep the number from being used again.
         if self.status.is_none() || self.has_group() {
             let _ = killpg(self.pid, Signal::SIGKILL);
         }
-        loop {
-            if self.reap_all() {
-                return false;
-            }
-            if Instant::now() >= end {
-                return true;
-            }
-            // Includes processes that left the group, such as daemons: a subreaper inherits all orphans below it.
-            for pid in self.processes() {
-                let _ = kill(pid, Signal::SIGKILL);
-            }
-            node.wait_for_signal(SWEEP_PAUSE_MS);
-        }
+        self.kill_all(Self::processes)
+    }
+}
+
+impl Remaining for WatchedProgram<'_> {
+    fn pause(&mut self, timeout_ms: u16) {
+        self.node.wait_for_signal(timeout_ms);
     }
 
-    /// Reaps all exited child processes. Returns true if no process but a fork server is left.
+    /// A fork server stays.
     fn reap_all(&mut self) -> bool {
         loop {
             self.take_server_report();

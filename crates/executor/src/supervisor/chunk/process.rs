@@ -1,28 +1,25 @@
 //! The processes of one item. None of them lives when the next item starts.
 
+use std::cell::Cell;
 use std::io::{self, PipeReader, Read as _, Result};
 use std::os::fd::AsFd as _;
 use std::os::unix::process::CommandExt as _;
-use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::set_child_subreaper;
-use nix::sys::signal::{SigSet, Signal, kill, killpg, raise};
+use nix::sys::signal::{SigSet, Signal, killpg, raise};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use nix::unistd::{Pid, getpid};
+use nix::unistd::Pid;
 use protocol::limits::{OUTPUT_HEAD_BYTES, OUTPUT_TAIL_BYTES, STDERR_TAIL_BYTES};
-use system::processes::{PROC, name, stat, tree};
 
 use crate::os::reaping::{Reaped, reap};
+use crate::os::remaining::{KilledProcesses, Remaining, descendants};
 use crate::output::head_and_tail::{HeadAndTail, Output};
 use crate::output::mask::SecretMask;
-use crate::plan::control::KilledProcesses;
-use crate::supervisor::SWEEP_TIMEOUT;
 use crate::supervisor::start::spawn;
-use crate::supervisor::watch::{BUSY_HELPER_WAIT, HELPER_WAIT, SWEEP_PAUSE_MS, SWEEP_PROCESSES};
 
 /// Most bytes read from a pipe at once.
 const PIECE_BYTES: usize = 16 << 10;
@@ -32,7 +29,7 @@ const LAST_READS: usize = 128;
 /// The ends of child processes, and the request to stop.
 pub(super) struct Signals {
     file: SignalFd,
-    is_stopped: bool,
+    is_stopped: Cell<bool>,
 }
 
 impl Signals {
@@ -42,23 +39,23 @@ impl Signals {
         let signals: SigSet = [Signal::SIGCHLD, Signal::SIGTERM].into_iter().collect();
         signals.thread_block()?;
         let file = SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
-        Ok(Self { file, is_stopped: false })
+        Ok(Self { file, is_stopped: Cell::new(false) })
     }
 
     pub(super) fn is_stopped(&self) -> bool {
-        self.is_stopped
+        self.is_stopped.get()
     }
 
-    fn read(&mut self) -> Result<()> {
+    fn read(&self) -> Result<()> {
         while let Some(signal) = self.file.read_signal()? {
-            self.is_stopped |= signal.ssi_signo == Signal::SIGTERM as u32;
+            self.is_stopped.set(self.is_stopped() || signal.ssi_signo == Signal::SIGTERM as u32);
         }
         Ok(())
     }
 
     /// After SIGTERM, ends this process by that signal. The node tells by it that a job was stopped and has not failed.
     pub(super) fn exit_if_stopped(&self) -> Result<()> {
-        if self.is_stopped {
+        if self.is_stopped() {
             SigSet::empty().thread_set_mask()?;
             raise(Signal::SIGTERM)?;
             return Err(io::Error::other("it was stopped"));
@@ -110,15 +107,16 @@ pub(super) struct ItemExit {
 }
 
 /// An item that has been started.
-pub(super) struct ItemProcess {
+pub(super) struct ItemProcess<'a> {
+    signals: &'a Signals,
     pid: Pid,
     status: Option<ExitStatus>,
     /// Standard output and standard error.
     streams: [Stream; 2],
 }
 
-impl ItemProcess {
-    pub(super) fn start(mut command: Command, mask: &SecretMask) -> Result<Self> {
+impl<'a> ItemProcess<'a> {
+    pub(super) fn start(mut command: Command, mask: &SecretMask, signals: &'a Signals) -> Result<Self> {
         let (stdout, stdout_writer) = io::pipe()?;
         let (stderr, stderr_writer) = io::pipe()?;
         command.stdin(Stdio::null()).stdout(stdout_writer).stderr(stderr_writer).process_group(0);
@@ -130,28 +128,29 @@ impl ItemProcess {
         };
         let streams =
             [stream(stdout, OUTPUT_HEAD_BYTES, OUTPUT_TAIL_BYTES), stream(stderr, 0, STDERR_TAIL_BYTES)];
-        Ok(Self { pid, status: None, streams })
+        Ok(Self { signals, pid, status: None, streams })
     }
 
     /// Reads the output until all processes of the item are gone.
-    pub(super) fn wait(mut self, signals: &mut Signals) -> Result<ItemExit> {
-        let mut has_processes = self.reap_all();
+    pub(super) fn wait(mut self) -> Result<ItemExit> {
+        let mut has_processes = !self.reap_all();
         // After SIGTERM all processes may use the grace period. The supervisor ends it.
-        while has_processes && (self.status.is_none() || signals.is_stopped) {
-            self.poll(signals, PollTimeout::NONE)?;
-            has_processes = self.reap_all();
+        while has_processes && (self.status.is_none() || self.signals.is_stopped()) {
+            self.poll(PollTimeout::NONE)?;
+            has_processes = !self.reap_all();
         }
         let status = self.status.ok_or_else(|| io::Error::other("its process is gone"))?;
         let mut killed = None;
         if has_processes {
             if status.code().is_some() {
-                killed = self.left_running(signals)?;
+                killed = self.wait_for_helpers(|_| descendants());
             }
-            self.kill_remaining(signals)?;
+            // What survives is left to the supervisor.
+            self.kill_all(|_| descendants());
         }
         for _ in 0..LAST_READS {
             let is_open = self.streams.iter().any(|stream| stream.pipe.is_some());
-            if !is_open || !self.poll(signals, PollTimeout::ZERO)? {
+            if !is_open || !self.poll(PollTimeout::ZERO)? {
                 break;
             }
         }
@@ -160,10 +159,12 @@ impl ItemProcess {
     }
 
     /// Waits for output or a signal, and handles it. Returns false if there was neither.
-    fn poll(&mut self, signals: &mut Signals, timeout: PollTimeout) -> Result<bool> {
+    fn poll(&mut self, timeout: PollTimeout) -> Result<bool> {
         let pipes = self.streams.iter().filter_map(|stream| Some(stream.pipe.as_ref()?.as_fd()));
-        let mut files: Vec<PollFd<'_>> =
-            pipes.chain([signals.file.as_fd()]).map(|file| PollFd::new(file, PollFlags::POLLIN)).collect();
+        let mut files: Vec<PollFd<'_>> = pipes
+            .chain([self.signals.file.as_fd()])
+            .map(|file| PollFd::new(file, PollFlags::POLLIN))
+            .collect();
         match poll(&mut files, timeout) {
             Ok(0) => return Ok(false),
             Err(Errno::EINTR) => return Ok(true),
@@ -177,63 +178,31 @@ impl ItemProcess {
             }
         }
         if ready.last() == Some(&true) {
-            let was_stopped = signals.is_stopped;
-            signals.read()?;
-            if signals.is_stopped && !was_stopped && self.status.is_none() {
+            let was_stopped = self.signals.is_stopped();
+            self.signals.read()?;
+            if self.signals.is_stopped() && !was_stopped && self.status.is_none() {
                 let _ = killpg(self.pid, Signal::SIGTERM);
                 let _ = killpg(self.pid, Signal::SIGCONT);
             }
         }
         Ok(true)
     }
+}
 
-    /// Reaps the processes that have exited. Returns true if others are left.
+impl Remaining for ItemProcess<'_> {
+    fn pause(&mut self, timeout_ms: u16) {
+        // A lasting error shows again in the last reads.
+        let _ = self.poll(timeout_ms.into());
+    }
+
     fn reap_all(&mut self) -> bool {
         loop {
             match reap(None) {
                 Reaped::Process(pid, status, _) if pid == self.pid => self.status = Some(status),
                 Reaped::Process(..) => {}
-                Reaped::NoneExited => return true,
-                Reaped::NoneLeft => return false,
+                Reaped::NoneExited => return false,
+                Reaped::NoneLeft => return true,
             }
         }
     }
-
-    /// Gives the remaining processes the time that those of a job get. Returns those that still run then.
-    fn left_running(&mut self, signals: &mut Signals) -> Result<Option<KilledProcesses>> {
-        let (began, proc) = (Instant::now(), Path::new(PROC));
-        while self.reap_all() {
-            let mut living = Vec::new();
-            let mut timeout = HELPER_WAIT;
-            for pid in descendants() {
-                let Some(stat) = stat(proc, pid).filter(|stat| !stat.zombie) else { continue };
-                if stat.is_busy {
-                    timeout = BUSY_HELPER_WAIT;
-                }
-                living.push(pid);
-            }
-            if began.elapsed() >= timeout {
-                let name = living.first().and_then(|first| name(proc, *first));
-                return Ok(name.map(|name| KilledProcesses { count: living.len() as u64, name }));
-            }
-            self.poll(signals, SWEEP_PAUSE_MS.into())?;
-        }
-        Ok(None)
-    }
-
-    /// What cannot be killed in time is left to the supervisor.
-    fn kill_remaining(&mut self, signals: &mut Signals) -> Result<()> {
-        let began = Instant::now();
-        while self.reap_all() && began.elapsed() < SWEEP_TIMEOUT {
-            for pid in descendants() {
-                let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
-            }
-            self.poll(signals, SWEEP_PAUSE_MS.into())?;
-        }
-        Ok(())
-    }
-}
-
-fn descendants() -> impl Iterator<Item = i32> {
-    tree(Path::new(PROC), getpid().as_raw(), SWEEP_PROCESSES).into_iter().skip(1)
 }
