@@ -1,54 +1,42 @@
-//! Executes attempts: built-in classes inside the node process, programs under one supervisor process each.
+//! The node's part of attempts: which of them run, their secrets and resources, and what the node lacks. Built-in classes run here,
+//! and programs go to the [`Runner`].
 //!
-//! ```text
-//! run(dispatch) ──▶ task ──┬─ echo, sleep, burn, hash ────────────────────────────────────────┐
-//!                          └─ supervisor (`pool`), start request ──▶ output, report ──────────┤
-//! kill(attempt) ──────────────────▶ TERM, grace period, KILL                                  ▼
-//! kill_all() ── supervisors read end of file and KILL at once              ExecutorEvent::Ended
-//! ```
 //! Reports the end of each attempt once, when its processes and its files are gone. Its slot is taken until then.
 
 pub(crate) mod allocation;
-mod builds;
-pub(crate) mod builtin;
-mod closed_folders;
+mod builtin;
 mod handover;
-pub(crate) mod lacks;
+mod lacks;
 mod launchers;
 pub(crate) mod load;
-mod packages;
-pub(crate) mod resource_units;
+mod resource_units;
 pub(crate) mod secrets;
-mod start;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Weak};
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt as _;
 use parking_lot::{Condvar, Mutex};
 use protocol::{AttemptEnd, AttemptRef, Dispatch, FailureReason, JobSpec, LossCause, Outcome};
 use tokio::runtime::Handle;
 use worker::MissingResources;
 
-use crate::executor::resource_units::ResourceUnits;
+use self::resource_units::{HeldUnits, ResourceUnits};
 use crate::os::search::find_program;
-use crate::os::usage;
+use crate::os::shortage::DISK_SPACE;
 use crate::output::AttemptOutputs;
-use crate::plan::command;
-use crate::plan::launcher::{Launchers, NOT_LAUNCHED};
-use crate::runner::environments::{Environments, without_user_environment};
-use crate::runner::no_outcome::{DISK_SPACE, NoOutcome, NotStarted};
-use crate::runner::pool::SupervisorPool;
+use crate::plan::venv::without_user_environment;
+use crate::runner::environments::Environments;
+use crate::runner::no_outcome::{InputError, NoOutcome, NotStarted};
 use crate::runner::program::StartedProgram;
 use crate::runner::running::{RunningAttempt, StopLevel};
-use crate::runner::scratch::ScratchFolders;
 use crate::runner::settings::{ExecutorSettings, SCRIPTS};
-use crate::runner::shared_inputs;
-use crate::runner::shares::Shares;
+use crate::runner::{Assignment, Runner};
 use crate::supervisor::docker::setup::DockerLink;
 pub use handover::ExecutorHandover;
 use handover::HandedAttempt;
@@ -88,21 +76,14 @@ pub enum ExecutorEvent {
 struct ExecutorShared {
     handle: Handle,
     settings: ExecutorSettings,
-    scratch: ScratchFolders,
-    supervisors: Arc<SupervisorPool>,
+    runner: Arc<Runner>,
     outputs: AttemptOutputs,
     units: Arc<ResourceUnits>,
     on_event: Box<dyn Fn(ExecutorEvent) + Send + Sync>,
     lacks: Mutex<LackState>,
-    shares: Arc<Shares>,
-    launchers: Launchers,
-    docker: Option<DockerLink>,
     images: Mutex<ImageState>,
-    environments: Arc<Environments>,
-    builds: Mutex<packages::Builds>,
     state: Mutex<ExecutorState>,
     attempt_ended: Condvar,
-    next_serial: AtomicU64,
 }
 
 /// The state behind the executor's lock.
@@ -111,17 +92,15 @@ struct ExecutorState {
     running: BTreeMap<AttemptRef, Arc<RunningAttempt>>,
     /// Calls of `on_event` that are running now.
     running_callbacks: usize,
-    /// Builds of environments that may have processes.
-    running_builds: usize,
     /// The attempts that have left `running` for a handover.
     handed: Vec<HandedAttempt>,
     stopped: bool,
 }
 
-impl ExecutorState {
-    fn is_busy(&mut self) -> bool {
-        !self.running.is_empty() || self.running_callbacks > 0 || self.running_builds > 0
-    }
+/// What an attempt has from before a restart.
+struct Adopted {
+    program: Box<StartedProgram>,
+    units: HeldUnits,
 }
 
 impl Executor {
@@ -138,45 +117,27 @@ impl Executor {
         handover: Option<ExecutorHandover>,
         on_event: impl Fn(ExecutorEvent) + Send + Sync + 'static,
     ) -> io::Result<Self> {
-        let scratch = ScratchFolders::open(&settings.scratch).and_then(|scratch| match &handover {
-            Some(handover) => Ok(scratch.keep(&handover.folders())),
-            None => scratch.clear(),
-        });
-        let scratch = scratch.map_err(|error| {
-            io::Error::new(
-                error.kind(),
-                format!("preparing the scratch folder {}: {error}", settings.scratch.display()),
-            )
+        let in_use = handover.as_ref().map(ExecutorHandover::folders);
+        let runner = Runner::open(settings.clone(), outputs.clone(), in_use).map_err(|error| {
+            let folder = settings.scratch.display();
+            io::Error::new(error.kind(), format!("preparing the scratch folder {folder}: {error}"))
         })?;
-        let supervisors = Arc::new(SupervisorPool::new(
-            settings.supervisor.clone(),
-            scratch.attempts.clone(),
-            scratch.records.clone(),
-        ));
+        let _runtime = handle.enter();
         let shared = Arc::new(ExecutorShared {
-            handle,
+            handle: handle.clone(),
             units: Arc::new(ResourceUnits::new(&settings.resources)),
-            environments: Arc::new(Environments::open(&settings.environments, Arc::clone(&supervisors))),
-            builds: Mutex::default(),
-            supervisors,
-            launchers: Launchers::new(&settings.isolation),
-            docker: DockerLink::open(settings.docker.as_ref(), &settings.scratch),
             images: Mutex::default(),
             settings,
-            scratch,
+            runner,
             outputs,
             on_event: Box::new(on_event),
             lacks: Mutex::default(),
-            shares: Arc::default(),
             state: Mutex::default(),
             attempt_ended: Condvar::new(),
-            next_serial: AtomicU64::new(0),
         });
-        command::remember_own_paths(&shared.settings);
-        shared.handle.spawn(lacks::report_hung_folders(Arc::downgrade(&shared), shared.shares.hung()));
+        shared.handle.spawn(lacks::report_hung_folders(Arc::downgrade(&shared), shared.runner.shares.hung()));
         handover.into_iter().for_each(|handover| shared.adopt(handover));
-        shared.handle.spawn(measure_programs(Arc::downgrade(&shared)));
-        shared.handle.spawn(packages::keep_limit(Arc::downgrade(&shared)));
+        shared.runner.start_tasks();
         if shared.settings.isolation.images.is_some() {
             shared.handle.spawn(launchers::watch_images(Arc::downgrade(&shared)));
         }
@@ -210,14 +171,13 @@ impl Executor {
     #[must_use]
     pub fn immediate_outcome(dispatch: &Dispatch) -> Option<Outcome> {
         let spec = &dispatch.spec;
-        crate::executor::builtin::at_once(&spec.class, &spec.payload)
-            .map(|outcome| without_files(spec, outcome))
+        builtin::at_once(&spec.class, &spec.payload).map(|outcome| without_files(spec, outcome))
     }
 
     /// The environments of jobs with packages.
     #[must_use]
     pub fn environments(&self) -> Arc<Environments> {
-        Arc::clone(&self.shared.environments)
+        Arc::clone(&self.shared.runner.environments)
     }
 
     /// Reports that the disk is too full to start programs.
@@ -253,7 +213,7 @@ impl Executor {
 
     /// To be called after a handover to an earlier release, which would take the calls of `docker` for commands of its own.
     pub fn bypass_docker_link(&self) {
-        if let Some(Err(error)) = self.shared.docker.as_ref().map(DockerLink::bypass) {
+        if let Some(Err(error)) = self.shared.runner.docker.as_ref().map(DockerLink::bypass) {
             tracing::warn!(%error, "running jobs may be unable to call docker");
         }
     }
@@ -262,8 +222,8 @@ impl Executor {
     /// called on the only thread of the runtime.
     pub fn kill_all(self) {
         self.shared.stop();
-        let mut state = self.shared.state.lock();
-        self.shared.attempt_ended.wait_while_for(&mut state, ExecutorState::is_busy, STOP_TIMEOUT);
+        self.shared.wait_until_idle(STOP_TIMEOUT);
+        let state = self.shared.state.lock();
         if !state.running.is_empty() {
             tracing::warn!(attempts = state.running.len(), "attempts were still there when the node stopped");
         }
@@ -277,13 +237,8 @@ impl Drop for Executor {
 }
 
 impl ExecutorShared {
-    /// Runs an attempt in a task of its own. `program` is the one that it has already.
-    fn launch(
-        self: &Arc<Self>,
-        dispatch: Dispatch,
-        running: RunningAttempt,
-        program: Option<StartedProgram>,
-    ) {
+    /// Runs an attempt in a task of its own.
+    fn launch(self: &Arc<Self>, dispatch: Dispatch, running: RunningAttempt, adopted: Option<Adopted>) {
         let (shared, attempt, running) = (Arc::clone(self), dispatch.attempt, Arc::new(running));
         {
             let mut state = shared.state.lock();
@@ -294,20 +249,10 @@ impl ExecutorShared {
             state.running.insert(attempt, Arc::clone(&running));
         }
         self.handle.spawn(async move {
-            let task = tokio::spawn({
-                let (shared, dispatch, running) =
-                    (Arc::clone(&shared), dispatch.clone(), Arc::clone(&running));
-                async move {
-                    tokio::select! {
-                        biased;
-                        ended = shared.attempt(&dispatch, &running, program) => ended,
-                        never = shared_inputs::keep(shared.settings.files.as_ref(), &dispatch.spec) => match never {},
-                    }
-                }
-            });
-            // A separate task, so that the slot becomes free even if the attempt's code panics.
-            let ended = task.await.unwrap_or_else(|error| {
-                let text = format!("the attempt's task did not end: {error}");
+            let steps = Box::pin(shared.attempt(&dispatch, &running, adopted));
+            // The slot becomes free even if the attempt's code panics.
+            let ended = AssertUnwindSafe(steps).catch_unwind().await.unwrap_or_else(|_| {
+                let text = "the attempt's task did not end: it has panicked".to_owned();
                 Ok(Outcome::failure(FailureReason::Exit, text))
             });
             let has_succeeded = ended.as_ref().is_ok_and(|outcome| outcome.end == AttemptEnd::Success);
@@ -315,7 +260,9 @@ impl ExecutorShared {
                 Ok(outcome) => ExecutorEvent::Ended(attempt, chunk::end_round(&dispatch, outcome)),
                 Err(NoOutcome::NotStarted(_)) => ExecutorEvent::NotStarted(attempt),
                 Err(NoOutcome::Killed(cause)) => ExecutorEvent::Killed(attempt, cause),
-                Err(NoOutcome::HandedOver) => return shared.add_to_handover(dispatch, &running),
+                Err(NoOutcome::HandedOver(program)) => {
+                    return shared.add_to_handover(dispatch, &running, program);
+                }
             };
             shared.outputs.close(attempt, has_succeeded);
             shared.finish(attempt, event);
@@ -323,14 +270,22 @@ impl ExecutorShared {
     }
 
     fn stop(&self) {
-        self.environments.close();
+        self.runner.environments.close();
         let mut state = self.state.lock();
         state.stopped = true;
         for attempt in state.running.values() {
             attempt.request_stop(StopLevel::Stop);
         }
         drop(state);
-        self.supervisors.close();
+        self.runner.supervisors.close();
+    }
+
+    /// Blocks until no attempt, event or build is left.
+    fn wait_until_idle(&self, timeout: Duration) {
+        let deadline = Instant::now() + timeout;
+        let is_busy = |state: &mut ExecutorState| !state.running.is_empty() || state.running_callbacks > 0;
+        self.attempt_ended.wait_while_until(&mut self.state.lock(), is_busy, deadline);
+        self.runner.wait_for_builds(deadline);
     }
 
     fn has_stopped(&self) -> bool {
@@ -358,48 +313,25 @@ impl ExecutorShared {
         self: &Arc<Self>,
         dispatch: &Dispatch,
         running: &RunningAttempt,
-        mut adopted: Option<StartedProgram>,
+        mut adopted: Option<Adopted>,
     ) -> Result<Outcome, NoOutcome> {
         let spec = &dispatch.spec;
         tokio::select! {
             biased;
-            built_in = crate::executor::builtin::run(&spec.class, &spec.payload, spec.timeout_ms, running) => {
+            built_in = builtin::run(&spec.class, &spec.payload, spec.timeout_ms, running) => {
                 if let Some(outcome) = built_in {
                     return Ok(without_files(spec, outcome));
                 }
             }
-            () = running.handover() => return Err(NoOutcome::HandedOver),
+            () = running.handover() => return Err(NoOutcome::HandedOver(None)),
         }
-        // Also while the program runs, so that the node can say why it does not end.
-        let paths = self.shares.watch(self.settings.needed_paths(spec));
         let mut hung_since = None;
         loop {
-            let ended = match adopted.take() {
-                Some(program) => {
-                    let begin_storing = || self.begin_storing(running);
-                    Box::pin(program.run(&self.supervisors, &self.shares, running, begin_storing)).await
-                }
-                None => self.program(dispatch, running, &paths).await,
-            };
-            let missing = match ended {
+            let missing = match self.program(dispatch, running, adopted.take()).await {
                 Err(NoOutcome::NotStarted(missing)) => missing,
-                Ok(outcome)
-                    if outcome.error.as_ref().is_some_and(|error| error.starts_with(NOT_LAUNCHED)) =>
-                {
-                    let found = tokio::select! {
-                        found = self.launcher_lack(spec.extensions.image.clone()) => found,
-                        folder = paths.hung() => Some(NotStarted::hung(spec, folder)),
-                        _ = running.cancelled() => None,
-                    };
-                    let Some(missing) = found else { return Ok(outcome) };
-                    missing
-                }
-                Ok(mut outcome) => {
-                    self.explain_denial(&mut outcome, spec, &paths).await;
-                    return Ok(outcome);
-                }
                 ended => return ended,
             };
+            self.check_images(&missing).await;
             running.set_storing(false);
             self.report_lack(missing.clone());
             if !spec.extensions.at_most_once {
@@ -415,12 +347,45 @@ impl ExecutorShared {
             }
         }
     }
+
+    /// Decrypts the secrets and waits for the resources of an attempt, and gives it to the runner.
+    async fn program(
+        &self,
+        dispatch: &Dispatch,
+        running: &RunningAttempt,
+        adopted: Option<Adopted>,
+    ) -> Result<Outcome, NoOutcome> {
+        let mut spec = Arc::clone(&dispatch.spec);
+        let (program, units) = if let Some(Adopted { program, units }) = adopted {
+            (Some(program), units)
+        } else {
+            match secrets::decrypt_into(&mut spec, self.settings.secrets_key_file.as_deref()) {
+                Ok(()) => spec = chunk::with_earlier_results(&spec).map_or(spec, Arc::new),
+                Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
+                Err(InputError::Invalid(error) | InputError::NotLaunched(error)) => {
+                    return Ok(Outcome::failure(FailureReason::Input, error));
+                }
+            }
+            tokio::select! {
+                units = self.units.take(&spec.extensions.resources) => (None, units),
+                ended = running.interrupted() => return ended,
+            }
+        };
+        let resources = units.variables(&self.settings.gpus).into_iter().collect();
+        let job = Assignment { attempt: dispatch.attempt, spec, resources };
+        let mut ended = self.runner.run(&job, program, running).await;
+        if let Err(NoOutcome::HandedOver(Some(handed))) = &mut ended {
+            handed.units = units.hand_over();
+        }
+        ended
+    }
 }
 
 /// The error of an at-most-once attempt that does not wait for what is missing. `hung_since` is when it first met a hung folder.
 fn final_error(spec: &JobSpec, missing: &NotStarted, hung_since: &mut Option<Instant>) -> Option<String> {
     match missing {
         NotStarted::Protection(what) => Some(format!("its node lacks {what}")),
+        NotStarted::BrokenImage(name) => Some(format!("its node lacks a working image {name}")),
         NotStarted::Folder(folder) => Some(format!("its node has no folder {folder}")),
         NotStarted::Closed(_, closed) => Some(closed.advice(spec)),
         NotStarted::OtherFolder(meant) => Some(format!(
@@ -447,20 +412,5 @@ fn without_files(spec: &JobSpec, outcome: Outcome) -> Outcome {
             Outcome { end: AttemptEnd::Failure(FailureReason::Exit), error: Some(error), ..outcome }
         }
         _ => outcome,
-    }
-}
-
-/// Measures the programs of an executor until it stops.
-async fn measure_programs(executor: Weak<ExecutorShared>) {
-    let mut cost = Duration::ZERO;
-    loop {
-        tokio::time::sleep(usage::PAUSE.max(cost * usage::PAUSE_FACTOR)).await;
-        let Some(executor) = executor.upgrade().filter(|executor| !executor.has_stopped()) else { return };
-        let captures = executor.outputs.running();
-        drop(executor);
-        cost = match captures.is_empty() {
-            true => Duration::ZERO,
-            false => tokio::task::spawn_blocking(move || usage::measure(&captures)).await.unwrap_or_default(),
-        };
     }
 }

@@ -3,6 +3,8 @@
 //! Built-in classes run inside the node process. Each program runs under a supervisor process ([`supervisor`]), which limits it,
 //! kills all its processes at the end, and waits for the next one.
 //!
+//! The modules are layers, each of which imports only later ones: `executor`, `runner`, `supervisor`, `plan`, `output`, `os`.
+//!
 //! **Decides:** how a program is started, limited and stopped, and what is kept of its output.
 //! **May not touch:** which attempts run here; the leader decides that.
 
@@ -14,20 +16,20 @@ mod runner;
 pub mod supervisor;
 
 pub use executor::allocation::Allocation;
-pub use executor::lacks::MIN_FREE_BYTES;
 pub use executor::load::LoadMeter;
 pub use executor::secrets::SecretsKey;
 pub use executor::{Executor, ExecutorEvent, ExecutorHandover};
 pub use os::descriptors::Descriptor;
 pub use os::folder_access::closed_folder;
 pub use os::search::{find_uv, has_program, is_folder};
+pub use os::shortage::DISK_SPACE;
 pub use os::usage::{MEASURED_AFTER, ProgramUsage};
 pub use output::captured::CapturedOutput;
 pub use output::{AttemptOutputs, OutputFollower};
 pub use plan::gpu_settings::GpuSettings;
 pub use plan::launcher::{IsolationSettings, SettingError};
+pub use runner::checks::MIN_FREE_BYTES;
 pub use runner::environments::{ENVIRONMENTS_FOLDER, EnvironmentSettings, EnvironmentUsage, Environments};
-pub use runner::no_outcome::DISK_SPACE;
 pub use runner::settings::{ExecutorSettings, ProgramClass};
 pub use runner::shares::threads::on_own_thread;
 pub use runner::shares::very_folder::FolderMatch;

@@ -1,16 +1,261 @@
-//! All that needs the rights of a job.
+//! All that needs the rights of a job: its folders, packages, inputs, processes and results. It reads no key, and assigns no GPU.
 
+mod builds;
+pub(crate) mod checks;
+mod closed_folders;
 pub(crate) mod environments;
-pub(crate) mod input_files;
-pub(crate) mod lasting;
+mod gather;
+mod input_files;
+mod lasting;
 pub(crate) mod no_outcome;
-pub(crate) mod output_files;
+mod output_files;
+mod packages;
 pub(crate) mod pool;
 pub(crate) mod program;
 pub(crate) mod running;
-pub(crate) mod scratch;
+mod scratch;
 pub(crate) mod settings;
-pub(crate) mod shared_inputs;
+mod shared_inputs;
 pub(crate) mod shares;
-pub(crate) mod step_outputs;
-pub(crate) mod workdir;
+mod step_outputs;
+mod workdir;
+
+use std::io;
+use std::path::Path;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex};
+use protocol::{AttemptRef, FailureReason, JobSpec, Outcome, WarningCode};
+use serde::{Deserialize, Serialize};
+
+use self::environments::Environments;
+use self::no_outcome::{InputError, NoOutcome, NotStarted, STUCK_ROOM};
+use self::output_files::ExpectedFiles;
+use self::pool::SupervisorPool;
+use self::program::{Ended, Held, Prepared, ProgramLimits, StartedProgram};
+use self::running::RunningAttempt;
+use self::scratch::ScratchFolders;
+use self::settings::ExecutorSettings;
+use self::shares::{Shares, WatchedPaths};
+use crate::os::usage;
+use crate::output::{AttemptOutputs, OutputCapture};
+use crate::plan::account::Account;
+use crate::plan::launcher::Launchers;
+use crate::plan::{PayloadKind, Variables, command_line, plan};
+use crate::supervisor::docker::setup::DockerLink;
+
+const PACKAGES_CHANGED: &str = "packages were installed or removed while the job ran, in an environment that \
+    your jobs with the same requirements share; list them in the requirements, or use `pip install --target DIR`";
+
+/// What the node gives to the runner.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Assignment {
+    pub(crate) attempt: AttemptRef,
+    /// Has its decrypted secrets among its variables.
+    pub(crate) spec: Arc<JobSpec>,
+    /// The variables that name its GPUs and other resources.
+    pub(crate) resources: Variables,
+}
+
+/// Runs the programs of one account.
+pub(crate) struct Runner {
+    settings: ExecutorSettings,
+    account: Account,
+    scratch: ScratchFolders,
+    pub(crate) supervisors: Arc<SupervisorPool>,
+    outputs: AttemptOutputs,
+    pub(crate) shares: Arc<Shares>,
+    launchers: Launchers,
+    pub(crate) docker: Option<DockerLink>,
+    pub(crate) environments: Arc<Environments>,
+    builds: Mutex<packages::Builds>,
+    /// The number of builds that may have processes.
+    running_builds: Mutex<usize>,
+    build_ended: Condvar,
+    /// A handover decides for all attempts at once, behind this lock.
+    storing: Mutex<()>,
+    /// For the names of folders and cgroups.
+    pub(crate) next_serial: AtomicU64,
+}
+
+impl Runner {
+    /// Removes what an earlier run has left. After a handover, processes and the folders `in_use` stay. Blocks.
+    pub(crate) fn open(
+        settings: ExecutorSettings,
+        outputs: AttemptOutputs,
+        in_use: Option<Vec<&Path>>,
+    ) -> io::Result<Arc<Self>> {
+        let scratch = ScratchFolders::open(&settings.scratch)?;
+        let scratch = match in_use {
+            Some(folders) => scratch.keep(&folders),
+            None => scratch.clear()?,
+        };
+        let pool = SupervisorPool::new(
+            settings.supervisor.clone(),
+            scratch.attempts.clone(),
+            scratch.records.clone(),
+        );
+        let supervisors = Arc::new(pool);
+        Ok(Arc::new(Self {
+            account: Account::read(&settings.inherit_env, !settings.allow.is_empty()),
+            environments: Arc::new(Environments::open(&settings.environments, Arc::clone(&supervisors))),
+            launchers: Launchers::new(&settings.isolation),
+            docker: DockerLink::open(settings.docker.as_ref(), &settings.scratch),
+            settings,
+            scratch,
+            supervisors,
+            outputs,
+            shares: Arc::default(),
+            builds: Mutex::default(),
+            running_builds: Mutex::default(),
+            build_ended: Condvar::new(),
+            storing: Mutex::default(),
+            next_serial: AtomicU64::new(0),
+        }))
+    }
+
+    /// To be called after programs are adopted, whose environments would look unused before.
+    pub(crate) fn start_tasks(self: &Arc<Self>) {
+        tokio::spawn(measure_programs(Arc::downgrade(self)));
+        tokio::spawn(packages::keep_limit(Arc::downgrade(self)));
+    }
+
+    /// Runs an attempt until all its processes and files are gone. `adopted` is the program that it has from before a restart.
+    pub(crate) async fn run(
+        self: &Arc<Self>,
+        job: &Assignment,
+        adopted: Option<Box<StartedProgram>>,
+        running: &RunningAttempt,
+    ) -> Result<Outcome, NoOutcome> {
+        let spec = &job.spec;
+        let kind = self.kind_of(spec);
+        // Also while the program runs, so that the node can say why it does not end.
+        let paths = self.shares.watch(self.needed_paths(spec, kind));
+        let steps = async {
+            match adopted {
+                Some(program) => self.watch(program, running).await,
+                None => self.start_and_watch(job, &paths, running).await,
+            }
+        };
+        let Ended { mut outcome, launcher_failed } = tokio::select! {
+            biased;
+            ended = steps => ended?,
+            never = shared_inputs::keep(self.settings.files.as_ref(), spec, kind) => match never {},
+        };
+        if !launcher_failed {
+            self.explain_denial(&mut outcome, spec, &paths).await;
+            return Ok(outcome);
+        }
+        let lack = tokio::select! {
+            found = self.launcher_lack(spec.extensions.image.clone()) => found,
+            folder = paths.hung() => Some(NotStarted::hung(spec, folder)),
+            _ = running.cancelled() => None,
+        };
+        lack.map_or(Ok(outcome), |missing| Err(NoOutcome::NotStarted(missing)))
+    }
+
+    async fn start_and_watch(
+        self: &Arc<Self>,
+        job: &Assignment,
+        paths: &WatchedPaths,
+        running: &RunningAttempt,
+    ) -> Result<Ended, NoOutcome> {
+        let prepared = tokio::select! {
+            biased;
+            prepared = self.prepare(job, paths) => prepared,
+            ended = running.interrupted() => return Ok(Ended { outcome: ended?, launcher_failed: false }),
+        };
+        let (error, launcher_failed) = match prepared {
+            Ok(prepared) => {
+                let environment = prepared.held.environments.first().cloned();
+                let mut ended = self.run_program(prepared, running).await?;
+                if environment.is_some_and(|environment| environment.is_changed()) {
+                    ended.outcome.warnings.push(WarningCode::PackagesChanged.with(PACKAGES_CHANGED));
+                }
+                return Ok(ended);
+            }
+            Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
+            Err(InputError::Invalid(error)) => (error, false),
+            Err(InputError::NotLaunched(error)) => (error, true),
+        };
+        // A build that has failed leaves its message there.
+        let stderr = self.outputs.read(job.attempt).map(|output| output.stderr).unwrap_or_default();
+        Ok(Ended {
+            outcome: Outcome { stderr, ..Outcome::failure(FailureReason::Exit, error) },
+            launcher_failed,
+        })
+    }
+
+    /// Checks the folder, gets the environment, fetches the inputs, and plans. A refusal comes before any build or download.
+    async fn prepare(
+        self: &Arc<Self>,
+        job: &Assignment,
+        paths: &WatchedPaths,
+    ) -> Result<Box<Prepared>, InputError> {
+        let spec = &job.spec;
+        if self.supervisors.stuck.is_full() {
+            return Err(InputError::Lacks(NotStarted::Lacks(STUCK_ROOM.to_owned())));
+        }
+        let (mut program, mut around) = self.gather_apart(job, paths).await?;
+        let mut held = Held { capture: self.open_capture(job), prepared: None, environments: Vec::new() };
+        if let Some(packages) = &spec.extensions.packages {
+            let recipe = self.environments.recipe(self, spec, packages);
+            let environment = match self.find_environment(&recipe, spec).await? {
+                Some(found) => found,
+                None => {
+                    let built =
+                        Box::pin(self.wait_for_build(job, recipe, around.sandbox, paths, &held.capture))
+                            .await?;
+                    // The job's folder may have gone during the build.
+                    (program, around) = self.gather_apart(job, paths).await?;
+                    built
+                }
+            };
+            environment.add_to(&mut around, spec);
+            held.environments.push(environment);
+            command_line(&program, &around).map_err(InputError::Invalid)?;
+        }
+        let store = self.settings.files.as_ref();
+        let mut files = ExpectedFiles::new(spec, program.kind, around.workdir.clone(), store);
+        let copied = shared_inputs::provide(store, spec, program.kind, &mut around).await?;
+        if input_files::needs_preparation(&copied) {
+            held.prepared = Some(
+                Box::pin(input_files::prepare(self, &copied, &mut around.inputs, &mut files, &held.capture))
+                    .await?,
+            );
+        }
+        let plan = plan(&program, &around).map_err(InputError::Invalid)?;
+        let timeout_ms = spec.timeout_ms.or(self.settings.class(&spec.class).timeout_ms);
+        let limits = ProgramLimits { timeout_ms, quiet_ms: spec.extensions.quiet_limit_ms };
+        Ok(Box::new(Prepared { plan, limits, files, held }))
+    }
+
+    fn kind_of(&self, spec: &JobSpec) -> PayloadKind {
+        PayloadKind::of_job(spec, &self.settings.class(&spec.class).command)
+    }
+
+    fn open_capture(&self, job: &Assignment) -> Arc<OutputCapture> {
+        let whole = job.spec.extensions.whole_output.then(|| self.settings.scratch.clone());
+        let capture = self.outputs.open(job.attempt, whole);
+        capture.mask_secrets(&job.spec);
+        capture
+    }
+}
+
+/// Measures the programs of a runner until it stops.
+async fn measure_programs(runner: Weak<Runner>) {
+    let mut cost = Duration::ZERO;
+    loop {
+        tokio::time::sleep(usage::PAUSE.max(cost * usage::PAUSE_FACTOR)).await;
+        let Some(runner) = runner.upgrade().filter(|runner| !runner.supervisors.is_closed()) else { return };
+        let captures = runner.outputs.running();
+        drop(runner);
+        cost = Duration::ZERO;
+        if !captures.is_empty() {
+            let measure = move || usage::measure(captures.iter().map(|capture| &capture.meter));
+            cost = tokio::task::spawn_blocking(measure).await.unwrap_or_default();
+        }
+    }
+}

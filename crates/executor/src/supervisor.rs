@@ -29,7 +29,7 @@ use std::io::{Result, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use nix::poll::PollTimeout;
 use nix::sys::prctl::set_child_subreaper;
@@ -44,13 +44,11 @@ use self::memory::{MemoryMeter, OomKillCounter};
 use self::script_memory::ScriptMemory;
 use self::watch::{WatchEnd, WatchedProgram};
 use crate::os::attempt_cgroup::AttemptCgroup;
-use crate::plan::control::{AttemptReport, ExitReport, MemoryKill};
-use crate::plan::launcher::NOT_LAUNCHED;
-use crate::runner::no_outcome::lacking;
+use crate::os::shortage::lacking;
+use crate::plan::control::{AttemptReport, ExitReport, MemoryKill, NOT_LAUNCHED};
+use crate::plan::{Limits, Variables};
 use crate::supervisor::docker::job::JobFile;
 
-/// Grace period between TERM and KILL, unless the job names one.
-pub(crate) const GRACE_PERIOD: Duration = Duration::from_millis(protocol::limits::DEFAULT_KILL_GRACE_MS);
 /// Longest start request after which a supervisor is used again. Memory of the supervisor counts for the programs it starts, and a
 /// longer request may leave some behind.
 const REUSE_BYTES: usize = 256 << 10;
@@ -148,44 +146,32 @@ impl Supervisor {
         }
     }
 
-    fn run_program(&mut self, mut start: ProgramStart) -> Result<AttemptReport> {
+    fn run_program(&mut self, start: ProgramStart) -> Result<AttemptReport> {
         self.starts = self.starts.wrapping_add(1);
         let is_small = start.bytes <= REUSE_BYTES;
-        let limit_bytes = start.request.memory_bytes;
-        let cgroup = start.request.cgroup.as_ref();
+        let Limits { memory_bytes: limit_bytes, kill_grace, kill_after, is_ephemeral, .. } =
+            start.plan.limits;
+        let cgroup = start.plan.limits.cgroup.as_ref();
         self.limits.limit_tasks(cgroup.map(|(jobs, _)| jobs.as_path()), &mut self.oom_kills);
         self.oom_kills.restart();
-        self.server.keep_only(start.options.preload);
+        self.server.keep_only(start.plan.preload);
         // If the cgroup cannot be created, the supervisor measures the memory itself.
         let cgroup = cgroup
             .filter(|_| limit_bytes > 0)
             .and_then(|(jobs, name)| AttemptCgroup::create(jobs, name, limit_bytes, TASKS).ok());
-        let script_memory = ScriptMemory::prepare(&mut start, cgroup.as_ref(), self.folder.work());
+        let mut added = Variables::new();
+        let script_memory =
+            ScriptMemory::prepare(&start.plan, &mut added, cgroup.as_ref(), self.folder.work());
         let peak = cgroup.as_ref().or(self.limits.cgroup.as_ref()).and_then(AttemptCgroup::measure_peak);
-        let started = (self.limits.limit_open_files(start.options.open_files).map_err(Into::into))
-            .and_then(|()| self.folder.prepare())
-            .and_then(|()| self.docker.set(start.options.docker.take()))
-            .and_then(|()| {
-                start::start(
-                    &mut start,
-                    &self.folder,
-                    cgroup.as_ref(),
-                    (&mut self.server, self.node.socket()),
-                )
-            });
-        let has_script = start.request.script.is_some();
-        let (pid, launch) = match started {
+        let (pid, launch) = match self.start(&start, cgroup.as_ref(), &added) {
             Ok(started) => started,
             Err(error) => {
                 cgroup.iter().for_each(AttemptCgroup::remove);
                 let exit = not_started(&start, &error);
-                let is_folder_clean = self.folder.is_reusable(has_script);
+                let is_folder_clean = self.folder.is_reusable();
                 return Ok(AttemptReport { exit, is_folder_clean, is_reusable: is_small, killed: None });
             }
         };
-        let kill_grace = start.options.kill_grace_ms.map(Duration::from_millis);
-        let kill_after = start.options.kill_after_ms.map(Duration::from_millis);
-        let is_ephemeral = start.options.is_ephemeral;
         drop(start);
         let measured_bytes = if cgroup.is_some() { 0 } else { limit_bytes };
         let meter = MemoryMeter::new(measured_bytes, Instant::now());
@@ -212,7 +198,7 @@ impl Supervisor {
         Ok(AttemptReport {
             exit: exit_report(&mut program, left, limit_bytes, kernel_killed),
             // Without its node, the supervisor changes nothing on disk.
-            is_folder_clean: is_reusable && self.folder.is_reusable(has_script),
+            is_folder_clean: is_reusable && self.folder.is_reusable(),
             is_reusable,
             killed,
         })
@@ -236,12 +222,12 @@ fn end_cgroup(cgroup: &AttemptCgroup, program: &mut WatchedProgram<'_>, limit_by
 fn not_started(start: &ProgramStart, error: &std::io::Error) -> ExitReport {
     match lacking(error) {
         Some(what) => ExitReport::Lacks { what: what.to_owned() },
-        None if start.options.sandbox.is_some() => {
+        None if start.plan.sandbox.is_some() => {
             ExitReport::NotStarted { error: format!("{NOT_LAUNCHED}: {error}") }
         }
-        None => {
-            ExitReport::NotStarted { error: format!("cannot start `{}`: {error}", start.request.program) }
-        }
+        None => ExitReport::NotStarted {
+            error: format!("cannot start `{}`: {error}", start.plan.command.program),
+        },
     }
 }
 

@@ -12,7 +12,7 @@ use text::parse_seconds_or_duration_ms;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
-use crate::runner::running::RunningAttempt;
+use crate::runner::running::{RunningAttempt, timeout_text};
 use crate::supervisor::lower_priority;
 
 /// Payloads of at least this size are hashed on a blocking thread instead of the runtime's threads.
@@ -120,14 +120,4 @@ async fn interrupted(timeout_ms: Option<u64>, used: Duration, running: &RunningA
     let cancelled =
         tokio::time::timeout(Duration::from_millis(ms).saturating_sub(used), running.cancelled()).await;
     cancelled.unwrap_or_else(|_| Outcome::failure(FailureReason::Timeout, timeout_text(ms)))
-}
-
-/// Error text of an attempt that exceeded its timeout.
-pub(crate) fn timeout_text(timeout_ms: u64) -> String {
-    format!("ran longer than its timeout of {timeout_ms} ms")
-}
-
-/// Error text of an attempt that printed nothing for too long.
-pub(crate) fn silence_error(quiet_ms: u64) -> String {
-    format!("printed nothing for longer than its quiet_limit of {quiet_ms} ms")
 }

@@ -19,10 +19,9 @@ use std::time::Duration;
 use protocol::{AttemptRef, Dispatch, LossCause};
 use serde::{Deserialize, Serialize};
 
-use super::{Executor, ExecutorEvent, ExecutorShared, ExecutorState};
+use super::{Adopted, Executor, ExecutorEvent, ExecutorShared};
 use crate::os::moment::Moment;
 use crate::output::HandedOutputs;
-use crate::runner::lasting;
 use crate::runner::program::HandedProgram;
 use crate::runner::running::{RunningAttempt, StopLevel};
 
@@ -45,7 +44,7 @@ pub(super) struct HandedAttempt {
     dispatch: Dispatch,
     began: Moment,
     is_cancelled: bool,
-    program: Option<HandedProgram>,
+    program: Option<Box<HandedProgram>>,
 }
 
 impl ExecutorHandover {
@@ -55,7 +54,11 @@ impl ExecutorHandover {
     }
 
     pub(super) fn folders(&self) -> Vec<&Path> {
-        self.attempts.iter().flat_map(|handed| &handed.program).flat_map(HandedProgram::folders).collect()
+        self.attempts
+            .iter()
+            .flat_map(|handed| handed.program.as_deref())
+            .flat_map(HandedProgram::folders)
+            .collect()
     }
 }
 
@@ -69,26 +72,14 @@ impl Executor {
     /// Stops watching the attempts, and returns them. Their programs go on. Attempts that ended before have been reported, and no
     /// event follows. Returns `None` and changes nothing while an attempt stores its results.
     pub async fn hand_over(&self) -> Option<ExecutorHandover> {
-        {
-            let state = self.shared.state.lock();
-            if state.running.values().any(|running| running.is_storing()) {
-                return None;
-            }
-            // The environments of the programs will look unused.
-            self.shared.environments.close();
-            state.running.values().for_each(|running| running.request_handover());
+        let runner = &self.shared.runner;
+        if !runner.begin_handover(&Vec::from_iter(self.shared.state.lock().running.values())) {
+            return None;
         }
         let shared = Arc::clone(&self.shared);
-        let waited = self.shared.handle.spawn_blocking(move || {
-            shared.attempt_ended.wait_while_for(
-                &mut shared.state.lock(),
-                ExecutorState::is_busy,
-                HANDOVER_TIMEOUT,
-            );
-        });
-        let _ = waited.await;
+        let _ = self.shared.handle.spawn_blocking(move || shared.wait_until_idle(HANDOVER_TIMEOUT)).await;
         // An idle supervisor would run the next programs with the code of this one.
-        let supervisors = Arc::clone(&self.shared.supervisors);
+        let supervisors = Arc::clone(&runner.supervisors);
         let _ = self.shared.handle.spawn(async move { supervisors.end_idle().await }).await;
         self.shared.stop();
         let attempts = std::mem::take(&mut self.shared.state.lock().handed);
@@ -96,23 +87,20 @@ impl Executor {
         Some(ExecutorHandover {
             outputs: self.shared.outputs.hand_over(with_program.map(|handed| handed.dispatch.attempt)),
             attempts,
-            next_folder: self.shared.supervisors.next_folder.load(Ordering::Relaxed),
-            next_serial: self.shared.next_serial.load(Ordering::Relaxed),
+            next_folder: runner.supervisors.next_folder.load(Ordering::Relaxed),
+            next_serial: runner.next_serial.load(Ordering::Relaxed),
         })
     }
 }
 
 impl ExecutorShared {
-    /// Lets an attempt whose program has ended store its results. Returns false if a handover has begun.
-    pub(super) fn begin_storing(&self, running: &RunningAttempt) -> bool {
-        // A handover decides for all attempts at once, behind this lock.
-        let _state = self.state.lock();
-        running.set_storing(!running.is_handed_over());
-        running.is_storing()
-    }
-
-    pub(super) fn add_to_handover(&self, dispatch: Dispatch, running: &RunningAttempt) {
-        let (is_cancelled, program) = (running.is_cancelled(), running.handed_program.lock().take());
+    pub(super) fn add_to_handover(
+        &self,
+        dispatch: Dispatch,
+        running: &RunningAttempt,
+        program: Option<Box<HandedProgram>>,
+    ) {
+        let is_cancelled = running.is_cancelled();
         let mut state = self.state.lock();
         state.running.remove(&dispatch.attempt);
         state.handed.push(HandedAttempt { dispatch, began: running.began, is_cancelled, program });
@@ -121,23 +109,19 @@ impl ExecutorShared {
 
     /// Goes on with the attempts of the executor before this one.
     pub(super) fn adopt(self: &Arc<Self>, handover: ExecutorHandover) {
-        let _runtime = self.handle.enter();
-        self.supervisors.next_folder.store(handover.next_folder, Ordering::Relaxed);
-        self.next_serial.store(handover.next_serial, Ordering::Relaxed);
+        self.runner.supervisors.next_folder.store(handover.next_folder, Ordering::Relaxed);
+        self.runner.next_serial.store(handover.next_serial, Ordering::Relaxed);
         self.outputs.adopt(handover.outputs, &self.settings.scratch);
         // All programs have their units before another attempt can take any.
         let adopt = |HandedAttempt { dispatch, began, is_cancelled, program }| {
-            let mut running = RunningAttempt::adopted(began);
-            if let Some(packages) = dispatch.spec.extensions.packages.as_ref().filter(|_| program.is_some()) {
-                running.adopted_environments = self.environments.find_all(packages);
-            }
+            let running = RunningAttempt::adopted(began);
             if is_cancelled {
                 running.request_stop(StopLevel::Cancel);
             }
-            let capture = self.outputs.capture(dispatch.attempt);
-            let store = self.settings.files.clone();
-            let is_chunk = lasting::is_chunk(&dispatch.spec.payload);
-            let program = program.map(|program| program.adopt(capture, &self.units, store, is_chunk));
+            let program = program.map(|handed| {
+                let units = self.units.adopt(handed.units.clone());
+                self.runner.adopt(*handed, &dispatch).map(|program| Adopted { program, units })
+            });
             (dispatch, running, program.transpose())
         };
         for (dispatch, running, program) in handover.attempts.into_iter().map(adopt).collect::<Vec<_>>() {

@@ -8,20 +8,14 @@ use std::time::{Duration, Instant};
 
 use protocol::hung_folders::is_within;
 use protocol::{FileLack, FileSum};
-use system::{Backoff, free_space};
+use system::Backoff;
 use tokio::sync::watch;
 use worker::MissingResources;
 
-use crate::executor::{ExecutorEvent, ExecutorShared};
-use crate::os::search::is_folder;
-use crate::runner::no_outcome::{
-    DISK_SPACE, FREE_THREAD, MeantFolder, NeededFile, NotStarted, STUCK_ROOM, without_supervisor,
-};
-use crate::runner::shares::threads;
-use crate::runner::shares::very_folder::FolderMatch;
+use super::{ExecutorEvent, ExecutorShared};
+use crate::os::shortage::has_room;
+use crate::runner::no_outcome::{MeantFolder, NeededFile, NotStarted};
 
-/// Free disk space below which a node starts no programs. It starts programs again when twice as much is free.
-pub const MIN_FREE_BYTES: u64 = 4 << 20;
 /// Most missing folders that a node remembers, and most hung ones that it reports. If it forgets one, the next attempt that needs the folder reveals it again.
 const MAX_FOLDERS: usize = 256;
 /// How long it remembers that it has another folder than a job means. Each time that it forgets, a waiting job comes once more.
@@ -92,7 +86,7 @@ impl ExecutorShared {
         let before = state.lacks.clone();
         match missing {
             NotStarted::Lacks(what) => state.lacks.for_all = Some(what),
-            NotStarted::Protection(_) | NotStarted::Slow => return,
+            NotStarted::Protection(_) | NotStarted::BrokenImage(_) | NotStarted::Slow => return,
             NotStarted::Hung { folder, workdir: None } => state.lacks.hung_programs = Some(folder),
             NotStarted::Hung { workdir: Some(workdir), .. } => {
                 if state.lacks.hung_workdirs.len() >= MAX_FOLDERS {
@@ -137,7 +131,7 @@ impl ExecutorShared {
                 }
             }
         }
-        state.set_hung(&self.shares.hung().borrow());
+        state.set_hung(&self.runner.shares.hung().borrow());
         if state.lacks != before {
             (self.on_event)(ExecutorEvent::Lacks(state.lacks.clone()));
         }
@@ -150,18 +144,17 @@ impl ExecutorShared {
     /// Checks once what is still missing. Returns true if something is.
     async fn check_lacks(self: &Arc<Self>) -> bool {
         let known = self.lacks.lock().lacks.clone();
-        let for_all = match &known.for_all {
-            Some(_) => self.try_to_start().await.err(),
-            None => None,
-        };
+        let mut for_all = self.lacks.lock().own_hung.as_deref().map(answer_from);
+        if known.for_all.is_some() && for_all.is_none() {
+            for_all = self.runner.try_to_start().await.err();
+        }
         let mut folders = Vec::new();
         for folder in &known.folders {
-            let path = folder.clone();
-            if self.shares.watch(vec![folder.clone()]).look(move || is_folder(&path)).await != Ok(true) {
+            if !self.runner.has_folder(folder.clone()).await {
                 folders.push(folder.clone());
             }
         }
-        let mut closed = self.closed_among(&folders).await;
+        let mut closed = self.runner.closed_among(&folders).await;
         self.check_files().await;
         self.check_other_folders().await;
         let mut state = self.lacks.lock();
@@ -205,13 +198,8 @@ impl ExecutorShared {
     /// Forgets the folders that this node has now, because a share was mounted, and the old ones.
     async fn check_other_folders(&self) {
         let others = self.lacks.lock().other_folders.clone();
-        for (digest, (MeantFolder { path, id }, since)) in others {
-            let watched = self.shares.watch(vec![path.clone()]);
-            let node = self.settings.node_name.clone();
-            let found = watched.look(move || FolderMatch::of(&path, &id, &node)).await;
-            if since.elapsed() >= OTHER_FOLDER_REMEMBERED
-                || matches!(found, Ok(FolderMatch::Local | FolderMatch::Shared))
-            {
+        for (digest, (meant, since)) in others {
+            if since.elapsed() >= OTHER_FOLDER_REMEMBERED || self.runner.has_very_folder(meant).await {
                 self.lacks.lock().other_folders.remove(&digest);
             }
         }
@@ -221,33 +209,11 @@ impl ExecutorShared {
     async fn check_files(&self) {
         let (Some(store), files) = (&self.settings.files, self.lacks.lock().files.clone()) else { return };
         for (sum, (content, folder_bytes, since)) in files {
-            let has_room = crate::runner::input_files::has_room(&self.scratch.attempts, folder_bytes);
+            let has_room = has_room(&self.settings.scratch, folder_bytes);
             if since.elapsed() >= FILE_REMEMBERED || (has_room && store.lack(content).await.is_none()) {
                 self.lacks.lock().files.remove(&sum);
             }
         }
-    }
-
-    /// Checks the free disk space and the isolation, and starts a further supervisor. The error is what the node lacks.
-    async fn try_to_start(self: &Arc<Self>) -> Result<(), String> {
-        if free_space(&self.scratch.attempts).is_some_and(|space| space.free_bytes < 2 * MIN_FREE_BYTES) {
-            return Err(DISK_SPACE.to_owned());
-        }
-        if let Some(folder) = self.lacks.lock().own_hung.as_deref() {
-            return Err(answer_from(folder));
-        }
-        if !threads::has_free() {
-            return Err(FREE_THREAD.to_owned());
-        }
-        if self.supervisors.stuck.is_full() {
-            return Err(STUCK_ROOM.to_owned());
-        }
-        if let Some(NotStarted::Lacks(what)) = self.launcher_lack(None).await {
-            return Err(what);
-        }
-        let supervisor = self.supervisors.start_supervisor().await;
-        self.supervisors.give_back(supervisor.map_err(|error| without_supervisor(&error))?).await;
-        Ok(())
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tells the node which launchers and images work, and whether it has uv.
+//! Tells the node which images work, and whether it has uv.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -22,8 +22,20 @@ pub(super) struct ImageState {
 }
 
 impl ExecutorShared {
+    /// Withdraws an image in which an attempt could not start, before the leader sends the next one.
+    pub(super) async fn check_images(self: &Arc<Self>, missing: &NotStarted) {
+        let failed = match missing {
+            NotStarted::BrokenImage(name) => Some(name.clone()),
+            NotStarted::Protection(_) if self.settings.isolation.images.is_some() => None,
+            _ => return,
+        };
+        let executor = Arc::clone(self);
+        let update = on_own_thread(move || executor.update_images(failed.as_deref()));
+        let _ = tokio::time::timeout(LIST_INTERVAL, update).await;
+    }
+
     /// Tells the node if its images have changed. `failed` names one that does not start.
-    pub(super) fn update_images(&self, failed: Option<&str>) {
+    fn update_images(&self, failed: Option<&str>) {
         let found = self.settings.isolation.find_images();
         let mut state = self.images.lock();
         state.failed.extend(failed.map(|name| (name.to_owned(), Instant::now())));
@@ -34,22 +46,6 @@ impl ExecutorShared {
             state.offered = Some(names.clone());
             (self.on_event)(ExecutorEvent::Images(names));
         }
-    }
-
-    /// Tries the launcher for programs with this image, or without one. A job can make its own launch fail, so only this tells
-    /// whether the node lacks something.
-    pub(super) async fn launcher_lack(self: &Arc<Self>, image: Option<String>) -> Option<NotStarted> {
-        let executor = Arc::clone(self);
-        let probe = move || {
-            let why = executor.launchers.probe(image.as_deref(), &executor.scratch.attempts).err()?;
-            let Some(name) = image else {
-                return Some(NotStarted::Lacks(format!("a working bubblewrap ({why})")));
-            };
-            tracing::warn!(name: "lacks", "Takes no jobs that need the image {name}: {why}");
-            executor.update_images(Some(&name));
-            Some(NotStarted::Protection(format!("a working image {name}")))
-        };
-        on_own_thread(probe).await.ok().flatten()
     }
 }
 

@@ -1,10 +1,10 @@
 //! Encrypts secrets, and decrypts those of a job. A ciphertext is a random nonce followed by the result of XChaCha20-Poly1305, with
 //! owner and name as associated data, so that it is of no use under another name.
 
-use std::borrow::Cow;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -82,13 +82,9 @@ impl SecretsKey {
     }
 }
 
-/// The job with its secrets among its variables.
-pub(crate) fn decrypted<'a>(
-    job: &'a JobSpec,
-    key_file: Option<&Path>,
-) -> Result<Cow<'a, JobSpec>, InputError> {
-    let mut with_values = Cow::Borrowed(job);
-    for name in &job.extensions.secrets {
+/// Adds the secrets of a job to its variables.
+pub(super) fn decrypt_into(job: &mut Arc<JobSpec>, key_file: Option<&Path>) -> Result<(), InputError> {
+    for name in &job.extensions.secrets.clone() {
         let removed = || InputError::Invalid(format!("its secret {name} has been removed"));
         let ciphertext = job.extensions.ciphertexts.get(name).ok_or_else(removed)?;
         let secret = SecretName::new(&job.submitter, name);
@@ -96,9 +92,9 @@ pub(crate) fn decrypted<'a>(
         let value =
             SecretsKey::read(key_file).and_then(|key| key.decrypt(&secret, ciphertext).ok_or_else(other_key));
         let value = value.map_err(|why| InputError::Lacks(NotStarted::Secret(secret, why)))?;
-        with_values.to_mut().env.insert(name.clone(), value);
+        Arc::make_mut(job).env.insert(name.clone(), value);
     }
-    Ok(with_values)
+    Ok(())
 }
 
 #[cfg(test)]

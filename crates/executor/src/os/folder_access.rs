@@ -10,8 +10,6 @@ use nix::sys::statfs::{NFS_SUPER_MAGIC, statfs};
 use nix::unistd::{AccessFlags, access, geteuid};
 use protocol::closed_folders::{ClosedFolder, Denied};
 
-use super::login_env::name_in;
-
 /// Most links on the way to a folder, as in the kernel.
 const MAX_LINKS: usize = 40;
 
@@ -85,4 +83,9 @@ fn is_given_to_owner(folder: &Path) -> bool {
     };
     let others_may_write = parent.mode() & 0o022 != 0;
     own.uid() != 0 && own.uid() != parent.uid() && !others_may_write
+}
+
+pub(crate) fn name_in(passwd: &str, uid: &str) -> Option<String> {
+    let line = passwd.lines().find(|line| line.split(':').nth(2) == Some(uid))?;
+    line.split(':').next().map(String::from)
 }

@@ -3,16 +3,15 @@
 
 use std::fs;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use nix::time::ClockId;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use system::clock::thread_cpu_time;
 use system::processes::{MEASURED_PROCESSES, PROC, kib_field, proportional_bytes, stat, tree};
 
 use crate::os::moment::Moment;
-use crate::output::OutputCapture;
 
 /// Least age of a program at its first measurement. The kernel counts processor time too coarsely for less.
 pub const MEASURED_AFTER: Duration = Duration::from_millis(500);
@@ -100,10 +99,10 @@ pub(crate) fn is_inherited_peak(peak_bytes: u64, supervisor_pid: i32) -> bool {
 }
 
 /// Returns the processor time that this took.
-pub(crate) fn measure(captures: &[Arc<OutputCapture>]) -> Duration {
+pub(crate) fn measure<'a>(meters: impl Iterator<Item = &'a Mutex<Option<UsageMeter>>>) -> Duration {
     let before = thread_cpu_time();
-    for capture in captures {
-        let meter = *capture.meter.lock();
+    for shared in meters {
+        let meter = *shared.lock();
         let Some(meter) = meter.filter(|meter| meter.counted_at.elapsed() >= MEASURED_AFTER) else {
             continue;
         };
@@ -111,7 +110,7 @@ pub(crate) fn measure(captures: &[Arc<OutputCapture>]) -> Duration {
             continue;
         };
         // If the program has ended meanwhile, the sample may be of the supervisor's next one.
-        if let Some(meter) = capture.meter.lock().as_mut() {
+        if let Some(meter) = shared.lock().as_mut() {
             meter.add(sample, now);
         }
     }

@@ -3,23 +3,19 @@
 //! The node reads the variables and lists the scripts. A shell (`conda.sh`) sources those and then becomes the program, so they run
 //! with the job's limits and isolation. An environment without scripts needs no shell.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{Error, ErrorKind, Read as _, Result};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use protocol::{JobSpec, Warning};
+use protocol::JobSpec;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::warnings::not_activated;
-use crate::os::login_env::is_shell_name;
-use crate::os::search::{OWN_PROGRAM, is_program};
-use crate::plan::launcher::Sandbox;
-use crate::runner::settings::ProgramClass;
+use super::{Sandbox, Surroundings, Variables, is_shell_name};
+use crate::os::search::is_program;
 
 const PREFIX: &str = "CONDA_PREFIX";
 const SHELL_SCRIPT: &str = include_str!("conda.sh");
@@ -31,8 +27,6 @@ const UNSET: &str = "***unset***";
 const MAX_FILES: usize = 1_000;
 /// Largest size of all files of variables together.
 const VARIABLES_BYTES: u64 = 1 << 20;
-
-type Variables = BTreeMap<String, String>;
 
 /// The scripts that run before a program.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -72,45 +66,24 @@ impl Activation {
         words.push("--");
         words
     }
-
-    /// The command that starts a program outside a sandbox.
-    pub(crate) fn command(&self, program: &str) -> Command {
-        let mut command = Command::new(&self.shell);
-        command.args(&self.words()[1..]);
-        if program == OWN_PROGRAM {
-            // For the shell, that path leads to the shell.
-            command.arg(format!("/proc/{}/exe", std::process::id()));
-        } else {
-            command.arg(program);
-        }
-        command
-    }
 }
 
-/// Adds the variables of the job's conda environment to `env`, and returns its scripts if it has any. Blocks while the environment
-/// does not answer.
-pub(super) fn activate(
-    spec: &JobSpec,
-    class: Option<&ProgramClass>,
-    sandbox: Option<&Sandbox>,
-    env: &mut Variables,
-    warnings: &mut Vec<Warning>,
-) -> Option<Activation> {
-    let prefix = spec.extensions.client_env.get(PREFIX)?;
-    // A configured command and an image have their own programs.
-    let has_programs =
-        class.is_some_and(|class| !class.command.is_empty()) || spec.extensions.image.is_some();
-    if has_programs || !prefix.starts_with('/') || spec.env.contains_key(PREFIX) {
-        return None;
+/// Adds the variables and the scripts of the job's conda environment. Blocks while the environment does not answer.
+pub(crate) fn activate(spec: &JobSpec, around: &mut Surroundings) {
+    let Surroundings { variables: env, fixed, warnings, sandbox, .. } = around;
+    let Some(prefix) = spec.extensions.client_env.get(PREFIX) else { return };
+    if !prefix.starts_with('/') || spec.env.contains_key(PREFIX) {
+        return;
     }
+    let sandbox = sandbox.as_ref();
     let mut environment = Environment { prefix: Path::new(prefix), sandbox, left_bytes: VARIABLES_BYTES };
     if !environment.has_folder("conda-meta") {
-        return None;
+        return;
     }
     let mut kept = Vec::new();
     for name in env.keys() {
         let is_of_job = spec.env.contains_key(name) || spec.extensions.client_env.contains_key(name);
-        if is_of_job || is_assigned(name) || class.is_some_and(|class| class.env.contains_key(name)) {
+        if is_of_job || is_assigned(name) || fixed.contains(name) {
             kept.push(name.clone());
         }
     }
@@ -126,11 +99,11 @@ pub(super) fn activate(
         Vec::new()
     });
     if scripts.is_empty() {
-        return None;
+        return;
     }
     kept.retain(|name| is_shell_name(name));
     let shell = BASH.into_iter().find(|path| is_program(path)).unwrap_or("/bin/sh");
-    Some(Activation { shell: shell.into(), kept, scripts })
+    around.activation = Some(Activation { shell: shell.into(), kept, scripts });
 }
 
 /// Whether the node tells a program by this variable which job it is, or which resources it has.

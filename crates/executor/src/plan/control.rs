@@ -1,83 +1,26 @@
 //! Messages between the node and a supervisor process, over the supervisor's standard input, which is a socket.
 //!
 //! ```text
-//! node ── START, length, StartRequest and StartOptions, with the ends of two pipes ──▶ supervisor
+//! node ── START, length, StartPlan, with the ends of two pipes ──────────────────────▶ supervisor
 //! node ── TERM_REQUEST, number of the start ─────────────────────────────────────────▶ supervisor     end of file: kill everything
 //! node ◀────────────────────────────────────────────── length, AttemptReport ───────── supervisor     end of file: it is gone
 //! ```
 //! Lengths and numbers have 4 bytes, little-endian. Requests and reports are encoded with postcard.
 
-use std::collections::BTreeMap;
 use std::io::{Error, ErrorKind, Result};
-use std::path::PathBuf;
 
-use bytes::Bytes;
+use protocol::FailureReason;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::StartPlan;
 use crate::os::remaining::KilledProcesses;
-use crate::plan::conda::Activation;
-use crate::plan::launcher::Sandbox;
-use crate::plan::preload::PreloadKey;
-use crate::supervisor::docker::job::DockerJob;
 
 /// Longest message. The limits for a job's payload, standard input and texts keep start requests well below this.
 pub(crate) const FRAME_BYTES: usize = 8 << 20;
 
-/// Program for the supervisor to start. The supervisor runs in the attempt's folder,
-/// which contains the program's folder [`WORK`].
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct StartRequest {
-    /// Program: a path, or a name to look up in `PATH`.
-    pub(crate) program: String,
-    /// Text of a script. The supervisor writes it to a file and passes the path of the file as the first argument.
-    pub(crate) script: Option<Bytes>,
-    /// Arguments, after the path of a script.
-    pub(crate) args: Vec<String>,
-    /// Environment, without `HOME` and `UNDERSTUDY_DIR`, which the supervisor sets.
-    pub(crate) env: BTreeMap<String, String>,
-    /// Standard input. `None` means empty.
-    pub(crate) stdin: Option<Bytes>,
-    /// Files written to the program's folder before the program starts.
-    pub(crate) files: BTreeMap<String, Bytes>,
-    /// Memory limit for all processes of the attempt together. 0 means no limit.
-    pub(crate) memory_bytes: u64,
-    /// Parent folder and name of the attempt's cgroup. `None` if the node cannot create cgroups.
-    pub(crate) cgroup: Option<(PathBuf, String)>,
-}
-
-/// Further options, sent after the [`StartRequest`] in the same frame.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct StartOptions {
-    /// Argument between the interpreter and the path of the script.
-    pub(crate) interpreter_arg: Option<String>,
-    /// Most files that the program may have open. `None` means the same limit as the supervisor's.
-    pub(crate) open_files: Option<u64>,
-    /// Working directory of the program. `None` means [`WORK`].
-    pub(crate) workdir: Option<PathBuf>,
-    /// Names of files to make executable. Files that begin with `#!` are executable anyway.
-    pub(crate) executables: Vec<String>,
-    /// Added to the nice value that the program inherits.
-    pub(crate) nice: u8,
-    /// A folder that the node has prepared. Its [`WORK`] becomes the program's folder, and its [`STDIN`], if any, the standard input.
-    pub(crate) prepared: Option<PathBuf>,
-    /// Time between TERM and KILL. `None` means [`crate::supervisor::GRACE_PERIOD`].
-    pub(crate) kill_grace_ms: Option<u64>,
-    /// Set if a fork server for this key may start the program.
-    pub(crate) preload: Option<PreloadKey>,
-    /// Set if the program's `PATH` has the link for `docker`.
-    pub(crate) docker: Option<DockerJob>,
-    /// Set if the program must be isolated.
-    pub(crate) sandbox: Option<Sandbox>,
-    /// True if an exit with 0 does not count when the supervisor gets a signal to stop at about the same time.
-    pub(crate) is_ephemeral: bool,
-    /// Running time after which a program that has got TERM gets KILL, whatever is left of its grace period.
-    pub(crate) kill_after_ms: Option<u64>,
-    /// True if the server for `preload` runs the program in its own process.
-    pub(crate) is_reused: bool,
-    /// Set if the scripts of a conda environment run before the program.
-    pub(crate) activation: Option<Activation>,
-}
+/// Beginning of the error of an attempt whose launcher did not get as far as the program.
+pub(crate) const NOT_LAUNCHED: &str = "its program could not be started in isolation";
 
 /// Name of the program's folder within the attempt's folder.
 pub(crate) const WORK: &str = "work";
@@ -98,7 +41,7 @@ pub(crate) const HEADER_BYTES: usize = 5;
 pub(crate) enum Header {
     /// A start request of this length follows.
     Start {
-        /// Length of the encoded request and options.
+        /// Length of the encoded plan.
         body_bytes: usize,
     },
     /// Ends the program of this start, counted from 1. Has no effect if the program has ended already.
@@ -151,6 +94,8 @@ pub(crate) enum ExitReport {
         /// What the node lacks.
         what: String,
     },
+    /// Its launcher did not get as far as the program. It is sent as `NotStarted`, which earlier releases know.
+    NotLaunched { error: String },
 }
 
 /// Which memory limit a program was killed for.
@@ -165,6 +110,32 @@ pub(crate) enum MemoryKill {
     Kernel,
 }
 
+pub(crate) fn memory_text(memory: MemoryKill) -> String {
+    match memory {
+        MemoryKill::Limit { bytes } => format!("killed: it took more than its memory limit of {bytes} bytes"),
+        MemoryKill::Kernel => {
+            "killed by the kernel: no memory was left for it in its node's container".into()
+        }
+    }
+}
+
+fn signal_text(signal: i32) -> String {
+    match nix::sys::signal::Signal::try_from(signal) {
+        Ok(name) => format!("ended by signal {signal} ({name})"),
+        Err(_) => format!("ended by signal {signal}"),
+    }
+}
+
+/// The reason and the error of a program that has ended by itself. `None` after a success.
+pub(crate) fn failure(exit_code: Option<i32>, signal: Option<i32>) -> Option<(FailureReason, String)> {
+    match (exit_code, signal) {
+        (Some(0), _) => None,
+        (Some(code), _) => Some((FailureReason::Exit, format!("exit code {code}"))),
+        (None, Some(signal)) => Some((FailureReason::Signal, signal_text(signal))),
+        (None, None) => Some((FailureReason::Signal, "it ended in a way unknown here".into())),
+    }
+}
+
 /// Encodes a message with its length in front.
 pub(crate) fn frame<T: Serialize>(value: &T) -> Result<Vec<u8>> {
     let body = postcard::to_allocvec(value).map_err(Error::other)?;
@@ -174,9 +145,9 @@ pub(crate) fn frame<T: Serialize>(value: &T) -> Result<Vec<u8>> {
 }
 
 /// Encodes a start request for a supervisor.
-pub(crate) fn start_message(request: &StartRequest, options: &StartOptions) -> Result<Vec<u8>> {
+pub(crate) fn start_message(plan: &StartPlan) -> Result<Vec<u8>> {
     let mut bytes = vec![START];
-    bytes.extend(frame(&(request, options))?);
+    bytes.extend(frame(plan)?);
     Ok(bytes)
 }
 
@@ -221,7 +192,13 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
 /// Decodes a report, also that of an older supervisor that the node has taken over in a restart.
 pub(crate) fn parse_report(body: &[u8]) -> Result<AttemptReport> {
     // A zero is `None` for the field that such a report lacks. After a whole report, it is not read.
-    parse(&[body, &[0]].concat())
+    let mut report: AttemptReport = parse(&[body, &[0]].concat())?;
+    if let ExitReport::NotStarted { error } = &report.exit
+        && error.starts_with(NOT_LAUNCHED)
+    {
+        report.exit = ExitReport::NotLaunched { error: error.clone() };
+    }
+    Ok(report)
 }
 
 #[cfg(test)]

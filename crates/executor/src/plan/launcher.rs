@@ -23,7 +23,7 @@ use protocol::JobSpec;
 use self::bubblewrap::Bubblewrap;
 pub(crate) use self::paths::resolved;
 use self::sandbox::Tool;
-pub(crate) use self::sandbox::{ENVIRONMENT_INSIDE, Launch, NOT_LAUNCHED, Sandbox, private_folders};
+pub(crate) use self::sandbox::{ENVIRONMENT_INSIDE, Launch, Sandbox, private_folders};
 use crate::os::search::find_program;
 use crate::plan::gpu_settings::GpuSettings;
 
@@ -76,7 +76,7 @@ impl Launchers {
     pub(crate) fn sandbox(
         &self,
         spec: &JobSpec,
-        units: impl Iterator<Item = (String, String)>,
+        units: &BTreeMap<String, String>,
         of_node: &GpuSettings,
     ) -> Result<Option<Sandbox>, Refusal> {
         // The leader may still have the offer from before a restart.
@@ -86,7 +86,7 @@ impl Launchers {
         let sandbox =
             self.plain(spec.extensions.image.as_deref(), &spec.submitter).map_err(Refusal::Lacks)?;
         let Some(mut sandbox) = sandbox else { return Ok(None) };
-        sandbox.gpus = units.collect::<BTreeMap<_, _>>().remove(sandbox::GPUS);
+        sandbox.gpus = units.get(sandbox::GPUS).cloned();
         if let (Some(assigned), Tool::Bubblewrap(_)) = (&mut sandbox.gpus, &sandbox.tool) {
             let of_node = of_node.visible_devices.as_deref().unwrap_or_default();
             *assigned = gpus::devices(assigned, of_node, Path::new("/dev")).map_err(Refusal::Invalid)?;
@@ -130,7 +130,6 @@ impl Launchers {
             (Some(name), _) => Tool::Apptainer(apptainer::Apptainer {
                 program: self.apptainer.clone(),
                 image: self.settings.find_images().remove(name).ok_or_else(|| format!("the image {name}"))?,
-                interpreter: None,
             }),
             (None, Some(bubblewrap)) => Tool::Bubblewrap(bubblewrap.clone()),
             (None, None) => return Ok(None),

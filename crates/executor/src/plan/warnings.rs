@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use protocol::{EXEC_SCRIPT, JobSpec, Warning, WarningCode};
+use protocol::{Warning, WarningCode};
 
 use crate::os::remaining::KilledProcesses;
 
@@ -14,9 +14,6 @@ const NAMED_INPUTS: usize = 3;
 const CACHES: [&str; 5] = ["go", "nltk_data", "node_modules", "scikit_learn_data", "snap"];
 /// Where a system has the interpreters that no user has chosen.
 const SYSTEM_FOLDERS: [&str; 3] = ["/bin", "/usr/bin", "/usr/local/bin"];
-/// How the script of the Python client calls a function.
-const FUNCTION_CALL: &[u8] = b"\n_understudy_run";
-
 /// A text of the user, short enough and without control characters.
 fn shown(name: &str) -> String {
     text::truncated(name, NAME_BYTES).replace(char::is_control, "?")
@@ -94,17 +91,4 @@ pub(super) fn not_activated(prefix: &str, error: &std::io::Error) -> Warning {
     WarningCode::EnvironmentMissing.with(format!(
         "the job's node could not fully activate your conda environment {folder}, so the job may have lacked variables: {error}"
     ))
-}
-
-/// Whether the job is a script of Python, a step that names Python, or a typed command that is looked up as Python or pip.
-pub(crate) fn runs_python(spec: &JobSpec) -> bool {
-    if spec.class == "python" {
-        // The Python client sends functions from any machine, and brings its own modules along.
-        return memchr::memmem::find(&spec.payload, FUNCTION_CALL).is_none();
-    }
-    if spec.extensions.step.is_some() {
-        return memchr::memmem::find(&spec.payload, b"python").is_some();
-    }
-    let Some(command) = spec.args.first().filter(|_| spec.payload == EXEC_SCRIPT) else { return false };
-    matches!(command.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'), "python" | "pip")
 }

@@ -1,12 +1,12 @@
 //! The Python environments of jobs with `packages`. The program uv builds them, and they stay in the node's data folder.
 //!
 //! ```text
-//! job ──▶ Recipe ──find──▶ Environment ──activate──▶ the job's program
+//! job ──▶ Recipe ──find──▶ Environment ──add_to────▶ the job's surroundings
 //!           └─none─▶ Draft ──uv──▶ finish ──┘          unused, beyond the limit ──▶ removed
 //! ```
-//! This module knows what is there and what is in use. `executor/builds.rs` runs uv, and lets jobs wait for it.
+//! This module knows what is there and what is in use. `builds.rs` runs uv, and lets jobs wait for it.
 
-pub(crate) mod folders;
+mod folders;
 mod message;
 mod recipe;
 mod removal;
@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use parking_lot::Mutex;
+use protocol::JobSpec;
 use protocol::packages::Packages;
 
 pub(crate) use self::folders::{Draft, Environment};
@@ -26,8 +27,9 @@ pub(crate) use self::message::UvMessage;
 use self::recipe::Summaries;
 pub(crate) use self::recipe::{Key, Recipe};
 pub(crate) use self::uv::{BUILD_TIMEOUT, Uv};
-use crate::plan::launcher::resolved;
-pub(crate) use crate::plan::venv::{Venv, is_python, without_user_environment};
+use crate::plan::Surroundings;
+use crate::plan::launcher::{ENVIRONMENT_INSIDE, resolved};
+use crate::plan::venv::Venv;
 use crate::runner::pool::SupervisorPool;
 
 /// The name of the folder of environments in a node's data folder.
@@ -95,6 +97,19 @@ struct Owner {
     cache_bytes: u64,
     pythons_bytes: u64,
     is_measured: bool,
+}
+
+impl Environment {
+    pub(super) fn add_to(&self, around: &mut Surroundings, spec: &JobSpec) {
+        let mut folder = self.venv().to_string_lossy().into_owned();
+        if let Some(sandbox) = &mut around.sandbox {
+            sandbox.mount(self.venv(), ENVIRONMENT_INSIDE, false);
+            sandbox.mount(self.pythons(), folders::PYTHONS_INSIDE, false);
+            folder = ENVIRONMENT_INSIDE.to_owned();
+        }
+        let precedes_pythonpath = !spec.env.contains_key("PYTHONPATH");
+        around.venv = Some(Venv { folder, python: self.marker.python.clone(), precedes_pythonpath });
+    }
 }
 
 impl Entry {

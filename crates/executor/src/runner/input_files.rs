@@ -5,19 +5,22 @@ use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 
 use file_store::manifest::Unpacker;
 use file_store::{CancelFlag, FileStore, Tree, archive, metadata};
-use protocol::limits::DISK_LOW_BYTES;
 use protocol::stored_file::{TOP_FOLDER, is_within};
 use protocol::{FileKind, FileLack, FileSum, JobExtensions, StoredFile};
-use system::{folders, free_space};
+use system::folders;
 
+use super::Runner;
+use super::no_outcome::{InputError, NeededFile, NotStarted};
+use super::output_files::ExpectedFiles;
+use super::step_outputs::{self, MatchedInputs};
+use crate::os::shortage::{has_room, lacking};
 use crate::output::OutputCapture;
-use crate::plan::command::ProgramSpec;
+use crate::plan::Inputs;
 use crate::plan::control::{STDIN, WORK};
-use crate::runner::no_outcome::{InputError, NeededFile, NotStarted, lacking};
-use crate::runner::step_outputs::{self, MatchedInputs};
 use crate::supervisor::start::write_inputs;
 
 /// A folder that is removed when this is dropped.
@@ -38,33 +41,29 @@ impl Drop for PreparedFolder {
     }
 }
 
-/// Whether so many bytes can be written below `folder` without making its disk count as nearly full.
-pub(crate) fn has_room(folder: &Path, bytes: u64) -> bool {
-    free_space(folder).is_none_or(|space| {
-        space.free_bytes >= bytes.saturating_add(DISK_LOW_BYTES.min(space.total_bytes / 10))
-    })
-}
-
 /// Whether the job's folder needs more than a supervisor writes into it.
 pub(crate) fn needs_preparation(job: &JobExtensions) -> bool {
     let creates_folders = job.create_folders && job.workdir.is_none();
     creates_folders || !job.stored_files.is_empty() || !job.file_metadata.is_empty()
 }
 
-/// Fills `folder` with private copies of the inputs, and lets the program start there.
-pub(crate) async fn prepare(
-    store: Option<&FileStore>,
-    folder: &PreparedFolder,
+/// Fills a new folder with private copies of the inputs, and notes in `files` what it has.
+pub(super) async fn prepare(
+    runner: &Runner,
     job: &JobExtensions,
-    program: &mut ProgramSpec,
+    inputs: &mut Inputs,
+    files: &mut ExpectedFiles,
     capture: &OutputCapture,
-) -> Result<(), InputError> {
+) -> Result<PreparedFolder, InputError> {
+    let serial = runner.next_serial.fetch_add(1, Ordering::Relaxed);
+    let folder = PreparedFolder(runner.scratch.attempts.join(format!("inputs-{serial}")));
+    let store = runner.settings.files.as_ref();
     let failed = |error: io::Error| match lacking(&error) {
         Some(what) => InputError::Lacks(NotStarted::Lacks(what.to_string())),
         None => InputError::Invalid(format!("its inputs cannot be written: {error}")),
     };
     let (work, inline, executables) =
-        (folder.0.join(WORK), std::mem::take(&mut program.request.files), job.executables.clone());
+        (folder.0.join(WORK), std::mem::take(&mut inputs.files), job.executables.clone());
     let begin = move |_: &CancelFlag| {
         DirBuilder::new().recursive(true).mode(0o700).create(&work)?;
         write_inputs(&work, &inline, &executables)
@@ -72,7 +71,7 @@ pub(crate) async fn prepare(
     CancelFlag::run(begin).await.map_err(failed)?;
     let store = || store.ok_or_else(|| InputError::Invalid("this node has no file store".into()));
     if !job.stored_files.is_empty() {
-        add_stored(store()?, folder, job, capture).await?;
+        add_stored(store()?, &folder, job, capture).await?;
     }
     let (work, named) = (folder.0.join(WORK), job.file_metadata.clone());
     let finish = move |_: &CancelFlag| {
@@ -99,14 +98,14 @@ pub(crate) async fn prepare(
             }
             Ok(matched)
         };
-        program.matched_inputs = CancelFlag::run(look).await.map_err(failed)?;
+        files.matched_inputs = CancelFlag::run(look).await.map_err(failed)?;
     }
     let list = move |_: &CancelFlag| {
         Ok(fs::read_dir(&work)?.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect())
     };
-    program.given = CancelFlag::run(list).await.map_err(failed)?;
-    program.options.prepared = Some(folder.0.clone());
-    Ok(())
+    files.given = CancelFlag::run(list).await.map_err(failed)?;
+    inputs.prepared = Some(folder.0.clone());
+    Ok(folder)
 }
 
 /// The node cannot get `content`, which is or belongs to this input of a job.

@@ -6,16 +6,8 @@ use std::collections::BTreeSet;
 use protocol::limits::RESULT_FILES_BYTES;
 use protocol::{FileKind, StoredFile};
 
-/// The third line of the script of a chunk of Python calls.
-const PYTHON_LINE: &[u8] = b"# understudy: chunk";
 /// A larger file would be a stored file of an item's own job too.
 pub(crate) const SMALL_BYTES: u64 = RESULT_FILES_BYTES as u64;
-
-/// Whether a job with this payload runs several items.
-pub(crate) fn is_chunk(payload: &[u8]) -> bool {
-    payload.starts_with(chunk::FIRST_LINE.as_bytes())
-        || payload.split(|byte| *byte == b'\n').nth(2) == Some(PYTHON_LINE)
-}
 
 /// The names of those files of a chunk that may hold a small result.
 pub(crate) fn names(files: &[StoredFile]) -> BTreeSet<String> {

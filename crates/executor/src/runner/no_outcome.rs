@@ -3,16 +3,16 @@
 use std::io::Error;
 use std::sync::Arc;
 
-use nix::libc;
 use protocol::closed_folders::ClosedFolder;
 use protocol::secret::SecretName;
 use protocol::workdir_id::WorkdirId;
 use protocol::{FileLack, FileSum, JobSpec, LossCause, hung_folders};
 
+use super::program::HandedProgram;
+use super::shares::Unanswered;
 use crate::os::folder_access::closed_folder;
+use crate::os::shortage::lacking;
 
-/// What a node with a full disk lacks.
-pub const DISK_SPACE: &str = "room on its disk";
 /// What a node lacks that has no thread to look at the paths of a job.
 pub(crate) const FREE_THREAD: &str = "a free thread";
 /// What a node lacks on which too many processes have survived KILL.
@@ -35,6 +35,8 @@ pub(crate) enum NotStarted {
     Secret(SecretName, String),
     /// The node lacks the isolation or the image that the job asks for. Its offer says so already.
     Protection(String),
+    /// No program starts in this image.
+    BrokenImage(String),
     /// A path that the job names lies in this folder, which does not answer. `workdir` is set if that is such a path.
     Hung { folder: String, workdir: Option<String> },
     /// The same for a path that the node's settings name, such as one that it shares with sandboxes.
@@ -82,22 +84,24 @@ pub(crate) struct NeededFile {
 }
 
 /// Why an attempt has no outcome, for reasons that are not the job's fault.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) enum NoOutcome {
     /// The attempt has not started.
     NotStarted(NotStarted),
     /// The program was killed.
     Killed(LossCause),
     /// The attempt goes on in the program that the node executes next.
-    HandedOver,
+    HandedOver(Option<Box<HandedProgram>>),
 }
 
-/// Why a folder could not be prepared.
+/// Why the start of a program could not be prepared.
 pub(crate) enum InputError {
     /// Another node, or this one later, may be able to.
     Lacks(NotStarted),
     /// The fault of the job. The text is its error.
     Invalid(String),
+    /// The launcher of its build has failed with this error.
+    NotLaunched(String),
 }
 
 /// Returns what a node lacks that could not start a supervisor. This is always the node's fault.
@@ -105,14 +109,11 @@ pub(crate) fn without_supervisor(error: &Error) -> String {
     lacking(error).map_or_else(|| format!("a supervisor ({error})"), str::to_owned)
 }
 
-/// Returns what the node lacks when a system call fails with this error. Returns `None` if the error has another cause.
-pub(crate) fn lacking(error: &Error) -> Option<&'static str> {
-    match error.raw_os_error() {
-        Some(libc::EMFILE | libc::ENFILE) => Some("file handles"),
-        Some(libc::EAGAIN) => Some("room for another process"),
-        Some(libc::ENOMEM) => Some("memory"),
-        Some(libc::ENOSPC | libc::EDQUOT) => Some(DISK_SPACE),
-        Some(libc::EIO | libc::EROFS) => Some("a disk that can be written"),
-        _ => None,
-    }
+/// What the node lacks if a path that the job needs has not answered.
+pub(super) fn unanswered(spec: &JobSpec, why: Unanswered) -> InputError {
+    InputError::Lacks(match why {
+        Unanswered::Hung(folder) => NotStarted::hung(spec, folder),
+        Unanswered::Slow => NotStarted::Slow,
+        Unanswered::NoThread => NotStarted::Lacks(FREE_THREAD.to_owned()),
+    })
 }

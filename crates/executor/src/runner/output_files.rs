@@ -16,15 +16,16 @@ use protocol::lasting_failure::over_limit;
 use protocol::limits::{RESULT_FILES_BYTES, STORED_FILES};
 use protocol::stored_file::TOP_FOLDER;
 use protocol::submit::is_file_name;
-use protocol::{AttemptEnd, FailureReason, FileKind, FileMetadata, Outcome, StoredFile};
+use protocol::{AttemptEnd, FailureReason, FileKind, FileMetadata, JobSpec, Outcome, StoredFile};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
+use crate::os::shortage::has_room;
 use crate::output::OutputCapture;
 use crate::output::output_names::{self, unreadable};
 use crate::output::reads::{Reader, Reads};
+use crate::plan::PayloadKind;
 use crate::plan::warnings::{files_discarded, input_as_result};
-use crate::runner::input_files::has_room;
 use crate::runner::lasting;
 use crate::runner::running::{CANCELLED, RunningAttempt, StopLevel};
 use crate::runner::shares::threads::on_own_thread;
@@ -45,7 +46,7 @@ const CANCELLED_PATIENCE: Duration = Duration::from_secs(600);
 const ENTRY_BYTES: u64 = 2_048;
 
 /// Files that an attempt must create, and those that came with it.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ExpectedFiles {
     pub(crate) names: Vec<String>,
     /// Names of the files that came with the job.
@@ -87,6 +88,23 @@ struct Collected {
 }
 
 impl ExpectedFiles {
+    pub(super) fn new(
+        spec: &JobSpec,
+        kind: PayloadKind,
+        workdir: Option<PathBuf>,
+        store: Option<&FileStore>,
+    ) -> Self {
+        Self {
+            names: spec.extensions.outputs.clone(),
+            given: spec.extensions.files.keys().cloned().collect(),
+            matched_inputs: MatchedInputs::default(),
+            // The runner of a chunk collects the results of its items in the job's own folder, wherever they run.
+            workdir: workdir.filter(|_| kind != PayloadKind::Chunk),
+            store: store.filter(|store| store.is_enabled()).cloned(),
+            is_chunk: kind.has_items(),
+        }
+    }
+
     /// The `workdir`, if results are read from it.
     pub(crate) fn in_workdir(&self) -> Option<&Path> {
         self.workdir.as_deref().filter(|_| !self.names.is_empty())

@@ -181,6 +181,10 @@ impl SupervisorPool {
         }
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.state.lock().closed
+    }
+
     /// Ends the idle supervisors and waits for them.
     pub(crate) async fn end_idle(&self) {
         let idle = std::mem::take(&mut self.state.lock().idle);
@@ -291,7 +295,7 @@ impl Supervisor {
         ours.set_nonblocking(true)?;
         let socket = UnixStream::from_std(ours)?;
         let mut child = Command::new(executable)
-            .args(["keeper", "pooled"])
+            .arg("keeper")
             .env_clear()
             .current_dir(folder)
             .stdin(Stdio::from(OwnedFd::from(theirs)))

@@ -11,26 +11,23 @@ use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::executor::builtin::{silence_error, timeout_text};
-use crate::executor::resource_units::HeldUnits;
+use super::Runner;
+use super::environments::Environment;
+use super::input_files::PreparedFolder;
+use super::no_outcome::{NoOutcome, NotStarted, without_supervisor};
+use super::output_files::{ARCHIVES, ExpectedFiles};
+use super::pool::{OutputPipes, Supervisor, SupervisorPool};
+use super::running::{CANCELLED, RunningAttempt, StopLevel, silence_error, timeout_text};
+use super::workdir::{TimeLimit, WatchedWorkdir};
 use crate::os::moment::Moment;
 use crate::os::remaining::SWEEP_TIMEOUT;
-use crate::os::search::OWN_PROGRAM;
 use crate::os::usage::{UsageMeter, is_inherited_peak};
 use crate::output::OutputCapture;
 use crate::output::captured::CapturedOutput;
-use crate::plan::command::{ProgramLimits, ProgramSpec};
-use crate::plan::control::{self, ExitReport, MemoryKill};
+use crate::plan::StartPlan;
+use crate::plan::control::{self, ExitReport, MemoryKill, failure, memory_text};
+use crate::plan::surroundings::GRACE_PERIOD;
 use crate::plan::warnings::processes_killed;
-use crate::runner::input_files::PreparedFolder;
-use crate::runner::lasting;
-use crate::runner::no_outcome::{NoOutcome, NotStarted, without_supervisor};
-use crate::runner::output_files::{ARCHIVES, ExpectedFiles};
-use crate::runner::pool::{OutputPipes, Supervisor, SupervisorPool};
-use crate::runner::running::{CANCELLED, RunningAttempt, StopLevel};
-use crate::runner::shares::Shares;
-use crate::runner::workdir::{TimeLimit, WatchedWorkdir};
-use crate::supervisor::GRACE_PERIOD;
 pub(crate) use handover::HandedProgram;
 
 /// Time for a supervisor to report an attempt that must end, in addition to the grace period and the killing of leftovers.
@@ -43,10 +40,34 @@ const SUSPENDED_AFTER: Duration = Duration::from_millis(200);
 const PIECE_BYTES: usize = 64 << 10;
 
 /// What an attempt keeps until its program has ended.
-pub(crate) struct Held {
-    pub(crate) units: HeldUnits,
-    pub(crate) prepared: Option<PreparedFolder>,
-    pub(crate) capture: Arc<OutputCapture>,
+pub(super) struct Held {
+    pub(super) capture: Arc<OutputCapture>,
+    pub(super) prepared: Option<PreparedFolder>,
+    /// Its own, or after a restart all that it may use.
+    pub(super) environments: Vec<Arc<Environment>>,
+}
+
+/// A program that is ready to start.
+pub(super) struct Prepared {
+    pub(super) plan: StartPlan,
+    pub(super) limits: ProgramLimits,
+    pub(super) files: ExpectedFiles,
+    pub(super) held: Held,
+}
+
+pub(super) struct Ended {
+    pub(super) outcome: Outcome,
+    /// True if its launcher did not get as far as the program, which may be the node's fault.
+    pub(super) launcher_failed: bool,
+}
+
+/// Time limits of a program.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ProgramLimits {
+    /// Longest running time.
+    pub(crate) timeout_ms: Option<u64>,
+    /// Longest time without output.
+    pub(crate) quiet_ms: Option<u64>,
 }
 
 /// A program that its supervisor has been asked to start.
@@ -69,60 +90,50 @@ struct ProgramTimes {
 
 /// Why the node stopped the attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum KillReason {
+enum KillReason {
     Timeout,
     Quiet,
     Cancel,
-}
-
-/// Runs a program to its end. When this returns, all its processes and files are gone, unless it was handed over.
-pub(crate) async fn run(
-    supervisors: &Arc<SupervisorPool>,
-    shares: &Arc<Shares>,
-    program: ProgramSpec,
-    running: &RunningAttempt,
-    held: Held,
-    begin_storing: impl FnOnce() -> bool,
-) -> Result<Outcome, NoOutcome> {
-    let ProgramSpec { request, options, limits, outputs, given, matched_inputs, store, warnings } = program;
-    let message = match control::start_message(&request, &options) {
-        Ok(message) => message,
-        Err(error) => return Ok(Outcome::failure(FailureReason::Exit, error.to_string())),
-    };
-    let grace = options.kill_grace_ms.map_or(GRACE_PERIOD, Duration::from_millis);
-    // The runner of a chunk collects the results of its items in the job's own folder, wherever they run.
-    let is_chunk =
-        request.program == OWN_PROGRAM && options.interpreter_arg.as_deref() == Some(chunk::RUNNER);
-    let workdir = options.workdir.filter(|_| !is_chunk);
-    let has_items = request.script.as_deref().is_some_and(lasting::is_chunk);
-    let files = ExpectedFiles { names: outputs, given, matched_inputs, workdir, store, is_chunk: has_items };
-    drop(request);
-    let started = supervisors.start(&message, options.preload).await;
-    drop(message);
-    let (supervisor, pipes) = started.map_err(|error| lacks(without_supervisor(&error)))?;
-    let times = ProgramTimes { began: Moment::now(), limits, grace, terminated: None };
-    *held.capture.meter.lock() = Some(UsageMeter::new(supervisor.pid(), times.began));
-    let started = StartedProgram { supervisor, pipes, times, files, held };
-    let mut outcome = started.run(supervisors, shares, running, begin_storing).await?;
-    outcome.warnings.extend(warnings);
-    Ok(outcome)
 }
 
 fn lacks(what: String) -> NoOutcome {
     NoOutcome::NotStarted(NotStarted::Lacks(what))
 }
 
-impl StartedProgram {
-    /// Watches the program until it ends or is handed over. `begin_storing` returns false once a handover has begun.
-    pub(crate) async fn run(
-        mut self,
-        supervisors: &Arc<SupervisorPool>,
-        shares: &Arc<Shares>,
+impl Runner {
+    /// Runs a program to its end. When this returns, all its processes and files are gone, unless it was handed over.
+    pub(super) async fn run_program(
+        &self,
+        prepared: Box<Prepared>,
         running: &RunningAttempt,
-        begin_storing: impl FnOnce() -> bool,
-    ) -> Result<Outcome, NoOutcome> {
-        let workdir = self.watch_workdir(shares);
-        let Self { supervisor, pipes, times, files, held: Held { capture, .. } } = &mut self;
+    ) -> Result<Ended, NoOutcome> {
+        let Prepared { plan, limits, files, held } = *prepared;
+        let started = match control::start_message(&plan) {
+            Ok(message) => self.supervisors.start(&message, plan.preload).await,
+            Err(error) => {
+                let outcome = Outcome::failure(FailureReason::Exit, error.to_string());
+                return Ok(Ended { outcome, launcher_failed: false });
+            }
+        };
+        let (supervisor, pipes) = started.map_err(|error| lacks(without_supervisor(&error)))?;
+        let grace = plan.limits.kill_grace.unwrap_or(GRACE_PERIOD);
+        let times = ProgramTimes { began: Moment::now(), limits, grace, terminated: None };
+        *held.capture.meter.lock() = Some(UsageMeter::new(supervisor.pid(), times.began));
+        let started = Box::new(StartedProgram { supervisor, pipes, times, files, held });
+        let mut ended = self.watch(started, running).await?;
+        ended.outcome.warnings.extend(plan.warnings);
+        Ok(ended)
+    }
+
+    /// Watches the program until it ends or is handed over, and collects its results.
+    pub(super) async fn watch(
+        &self,
+        mut program: Box<StartedProgram>,
+        running: &RunningAttempt,
+    ) -> Result<Ended, NoOutcome> {
+        let supervisors = &self.supervisors;
+        let workdir = self.watch_workdir(&program);
+        let StartedProgram { supervisor, pipes, times, files, held: Held { capture, .. } } = &mut *program;
         running.set_supervisor(supervisor.stop_socket());
         let watched = async {
             watch(supervisor, times, capture, running).await;
@@ -130,7 +141,7 @@ impl StartedProgram {
                 workdir.wait_for_answer(running).await;
             }
             // A report that has arrived goes with the handover.
-            begin_storing().then_some(())?;
+            self.begin_storing(running).then_some(())?;
             let report = supervisor.take_report();
             let exit = report.as_ref().map(|report| &report.exit);
             if matches!(exit, None | Some(ExitReport::Ended { left: true, .. })) {
@@ -142,11 +153,10 @@ impl StartedProgram {
         let ended = read_while_running(pipes, capture, running, watched).await;
         running.clear_supervisor();
         let Some(report) = ended else {
-            let handed = self.hand_over().map_err(|_| NoOutcome::Killed(LossCause::Unsupervised))?;
-            *running.handed_program.lock() = Some(handed);
-            return Err(NoOutcome::HandedOver);
+            let handed = program.hand_over().map_err(|_| NoOutcome::Killed(LossCause::Unsupervised))?;
+            return Err(NoOutcome::HandedOver(Some(Box::new(handed))));
         };
-        let Self { supervisor, pipes, times, files, held } = self;
+        let StartedProgram { supervisor, pipes, times, files, held } = *program;
         drop(pipes);
         let usage = held.capture.meter.lock().take().and_then(|meter| meter.usage()).unwrap_or_default();
         held.capture.end().await;
@@ -162,6 +172,7 @@ impl StartedProgram {
             }
             None if kill_reason.is_none() => Err(NoOutcome::Killed(LossCause::Unsupervised)),
             mut exit => {
+                let launcher_failed = matches!(exit, Some(ExitReport::NotLaunched { .. }));
                 if let Some(ExitReport::Ended { memory_peak_bytes, .. }) = &mut exit
                     && usage.memory_peak_bytes > 0
                     && is_inherited_peak(*memory_peak_bytes, supervisor.pid())
@@ -172,7 +183,8 @@ impl StartedProgram {
                     outcome(exit, kill_reason, times.limits, &held.capture, usage.memory_peak_bytes);
                 outcome.warnings.extend(killed);
                 let work = (supervisor.work(), is_folder_clean);
-                Ok(files.add_to(outcome, work, &workdir, running, &held.capture).await)
+                let outcome = files.add_to(outcome, work, &workdir, running, &held.capture).await;
+                Ok(Ended { outcome, launcher_failed })
             }
         };
         if is_reusable {
@@ -183,13 +195,13 @@ impl StartedProgram {
         result
     }
 
-    fn watch_workdir(&self, shares: &Arc<Shares>) -> WatchedWorkdir {
-        let folder = self.files.in_workdir().map(|folder| folder.to_string_lossy().into_owned());
-        let limit = self.times.limits.timeout_ms.map(|timeout_ms| TimeLimit {
+    fn watch_workdir(&self, program: &StartedProgram) -> WatchedWorkdir {
+        let folder = program.files.in_workdir().map(|folder| folder.to_string_lossy().into_owned());
+        let limit = program.times.limits.timeout_ms.map(|timeout_ms| TimeLimit {
             timeout_ms,
-            ends_at: self.times.began.after(Duration::from_millis(timeout_ms)),
+            ends_at: program.times.began.after(Duration::from_millis(timeout_ms)),
         });
-        WatchedWorkdir::new(shares.watch(Vec::from_iter(folder)), limit)
+        WatchedWorkdir::new(self.shares.watch(Vec::from_iter(folder)), limit)
     }
 }
 
@@ -328,10 +340,12 @@ fn outcome(
 ) -> Outcome {
     let CapturedOutput { output, output_bytes, truncated, stderr, stderr_runs } = capture.read();
     let mut outcome = Outcome { output_bytes, truncated, stderr, stderr_runs, ..Outcome::success(output) };
-    let (end, error) = match exit {
-        Some(ExitReport::NotStarted { error } | ExitReport::Lacks { what: error }) => {
-            (AttemptEnd::Failure(FailureReason::Exit), Some(error))
-        }
+    let failed = match exit {
+        Some(
+            ExitReport::NotStarted { error }
+            | ExitReport::NotLaunched { error }
+            | ExitReport::Lacks { what: error },
+        ) => Some((FailureReason::Exit, error)),
         Some(ExitReport::Ended {
             exit_code, signal, term_sent, cpu_ms, memory_peak_bytes, memory, ..
         }) => {
@@ -341,54 +355,26 @@ fn outcome(
             // Measurements can miss the moment at which all processes together reach the limit.
             let reached_bytes = if let Some(MemoryKill::Limit { bytes }) = memory { bytes } else { 0 };
             outcome.memory_peak_bytes = Some(memory_peak_bytes.max(measured_peak_bytes).max(reached_bytes));
-            match memory {
-                Some(memory) => (AttemptEnd::Failure(FailureReason::Memory), Some(memory_text(memory))),
-                None => ended(exit_code, signal, kill_reason.filter(|_| term_sent), limits),
+            // A kill counts only if the supervisor had sent TERM before the program ended.
+            match (memory, kill_reason.filter(|_| term_sent)) {
+                (Some(memory), _) => Some((FailureReason::Memory, memory_text(memory))),
+                (None, Some(reason)) => Some(killed_for(reason, limits)),
+                (None, None) => failure(exit_code, signal),
             }
         }
         None => match kill_reason {
-            Some(reason) => ended(None, None, Some(reason), limits),
-            None => (AttemptEnd::Failure(FailureReason::Signal), Some("its keeper was killed".into())),
+            Some(reason) => Some(killed_for(reason, limits)),
+            None => Some((FailureReason::Signal, "its keeper was killed".into())),
         },
     };
-    Outcome { end, error, ..outcome }
+    let Some((reason, error)) = failed else { return outcome };
+    Outcome { end: AttemptEnd::Failure(reason), error: Some(error), ..outcome }
 }
 
-/// Returns how a started program ended. `kill_reason` counts only if the supervisor had sent TERM before the program ended.
-pub(crate) fn ended(
-    exit_code: Option<i32>,
-    signal: Option<i32>,
-    kill_reason: Option<KillReason>,
-    limits: ProgramLimits,
-) -> (AttemptEnd, Option<String>) {
-    let (reason, error) = match (kill_reason, exit_code, signal) {
-        (Some(KillReason::Timeout), _, _) => {
-            (FailureReason::Timeout, timeout_text(limits.timeout_ms.unwrap_or(0)))
-        }
-        (Some(KillReason::Quiet), _, _) => {
-            (FailureReason::Quiet, silence_error(limits.quiet_ms.unwrap_or(0)))
-        }
-        (Some(KillReason::Cancel), _, _) => (FailureReason::Signal, CANCELLED.into()),
-        (None, Some(0), _) => return (AttemptEnd::Success, None),
-        (None, Some(code), _) => (FailureReason::Exit, format!("exit code {code}")),
-        (None, None, Some(signal)) => (FailureReason::Signal, signal_text(signal)),
-        (None, None, None) => (FailureReason::Signal, "it ended in a way unknown here".into()),
-    };
-    (AttemptEnd::Failure(reason), Some(error))
-}
-
-pub(crate) fn memory_text(memory: MemoryKill) -> String {
-    match memory {
-        MemoryKill::Limit { bytes } => format!("killed: it took more than its memory limit of {bytes} bytes"),
-        MemoryKill::Kernel => {
-            "killed by the kernel: no memory was left for it in its node's container".into()
-        }
-    }
-}
-
-fn signal_text(signal: i32) -> String {
-    match nix::sys::signal::Signal::try_from(signal) {
-        Ok(name) => format!("ended by signal {signal} ({name})"),
-        Err(_) => format!("ended by signal {signal}"),
+fn killed_for(reason: KillReason, limits: ProgramLimits) -> (FailureReason, String) {
+    match reason {
+        KillReason::Timeout => (FailureReason::Timeout, timeout_text(limits.timeout_ms.unwrap_or(0))),
+        KillReason::Quiet => (FailureReason::Quiet, silence_error(limits.quiet_ms.unwrap_or(0))),
+        KillReason::Cancel => (FailureReason::Signal, CANCELLED.into()),
     }
 }

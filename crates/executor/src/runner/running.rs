@@ -10,10 +10,8 @@ use parking_lot::Mutex;
 use protocol::{FailureReason, Outcome};
 use tokio::sync::watch;
 
+use super::no_outcome::NoOutcome;
 use crate::os::moment::Moment;
-use crate::runner::environments::Environment;
-use crate::runner::no_outcome::NoOutcome;
-use crate::runner::program::HandedProgram;
 
 /// Error text of a cancelled attempt.
 pub(crate) const CANCELLED: &str = "cancelled";
@@ -40,10 +38,6 @@ pub(crate) struct RunningAttempt {
     is_handed_over: watch::Sender<bool>,
     /// Its program has ended. It cannot be handed over any more, because its files are being moved.
     is_storing: AtomicBool,
-    /// Its program, once that is not watched any more.
-    pub(crate) handed_program: Mutex<Option<HandedProgram>>,
-    /// Keeps the environments that its program may use, if an earlier executor has started that.
-    pub(crate) adopted_environments: Vec<Arc<Environment>>,
     /// Socket of the supervisor, while it runs the attempt's program.
     supervisor: Mutex<Option<Arc<UnixStream>>>,
 }
@@ -61,8 +55,6 @@ impl RunningAttempt {
             stop_level: watch::Sender::default(),
             is_handed_over: watch::Sender::default(),
             is_storing: AtomicBool::new(false),
-            handed_program: Mutex::default(),
-            adopted_environments: Vec::new(),
             supervisor: Mutex::default(),
         }
     }
@@ -92,7 +84,7 @@ impl RunningAttempt {
     pub(crate) async fn interrupted(&self) -> Result<Outcome, NoOutcome> {
         tokio::select! {
             outcome = self.cancelled() => Ok(outcome),
-            () = self.handover() => Err(NoOutcome::HandedOver),
+            () = self.handover() => Err(NoOutcome::HandedOver(None)),
         }
     }
 
@@ -145,4 +137,14 @@ impl RunningAttempt {
             let _ = socket.shutdown(Shutdown::Write);
         }
     }
+}
+
+/// Error text of an attempt that exceeded its timeout.
+pub(crate) fn timeout_text(timeout_ms: u64) -> String {
+    format!("ran longer than its timeout of {timeout_ms} ms")
+}
+
+/// Error text of an attempt that printed nothing for too long.
+pub(crate) fn silence_error(quiet_ms: u64) -> String {
+    format!("printed nothing for longer than its quiet_limit of {quiet_ms} ms")
 }

@@ -8,12 +8,8 @@ use crate::plan::launcher::IsolationSettings;
 use crate::runner::environments::EnvironmentSettings;
 use crate::supervisor::docker::setup::DockerSettings;
 
-/// Class of shell scripts.
-pub(crate) const SHELL: &str = "sh";
-/// Class of Python scripts.
-pub(crate) const PYTHON: &str = "python";
 /// Script classes and their interpreters.
-pub(crate) const SCRIPTS: [(&str, &str); 2] = [(SHELL, "sh"), (PYTHON, "python3")];
+pub(crate) const SCRIPTS: [(&str, &str); 2] = [("sh", "sh"), (crate::plan::payload::PYTHON, "python3")];
 
 /// A job class that is served by running a program.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -60,4 +56,13 @@ pub struct ExecutorSettings {
     pub files: Option<file_store::FileStore>,
     /// The node is ephemeral: its programs may get the signal that ends it.
     pub is_ephemeral: bool,
+}
+
+impl ExecutorSettings {
+    /// The settings of a class, which are empty if the node has none.
+    pub(super) fn class(&self, name: &str) -> &ProgramClass {
+        static EMPTY: ProgramClass =
+            ProgramClass { command: Vec::new(), env: BTreeMap::new(), timeout_ms: None, memory_bytes: None };
+        self.classes.get(name).unwrap_or(&EMPTY)
+    }
 }

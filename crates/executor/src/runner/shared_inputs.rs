@@ -9,21 +9,16 @@ use protocol::submit::modules::INPUT_PREFIX;
 use protocol::{FileKind, FileSum, JobExtensions, JobSpec, StoredFile};
 
 use super::input_files::lacks;
-use crate::plan::command::ProgramSpec;
+use crate::plan::{PayloadKind, Surroundings};
 use crate::runner::no_outcome::InputError;
-
-/// Second line of a Python script that finds its shared inputs by [`VARIABLE`], and only reads them.
-const SECOND_LINE: &[u8] = b"# understudy: shared inputs";
-/// Has a line `NAME=PATH` for each. The command line would refuse an unknown variable that begins with `UNDERSTUDY_`.
-pub(crate) const VARIABLE: &str = "_UNDERSTUDY_SHARED";
 
 fn is_shared(file: &StoredFile) -> bool {
     file.kind == FileKind::Plain && file.name.starts_with(INPUT_PREFIX)
 }
 
 /// The contents that the job asks to share.
-fn sums_of(spec: &JobSpec) -> Vec<FileSum> {
-    if spec.class != "python" || spec.payload.split(|byte| *byte == b'\n').nth(1) != Some(SECOND_LINE) {
+fn sums_of(spec: &JobSpec, kind: PayloadKind) -> Vec<FileSum> {
+    if !matches!(kind, PayloadKind::Python { shares_inputs: true, .. }) {
         return Vec::new();
     }
     spec.extensions.stored_files.iter().filter(|file| is_shared(file)).map(|file| file.sum).collect()
@@ -33,12 +28,13 @@ fn sums_of(spec: &JobSpec) -> Vec<FileSum> {
 pub(crate) async fn provide<'a>(
     store: Option<&FileStore>,
     spec: &'a JobSpec,
-    program: &mut ProgramSpec,
+    kind: PayloadKind,
+    around: &mut Surroundings,
 ) -> Result<Cow<'a, JobExtensions>, InputError> {
     let job = &spec.extensions;
-    let sums = sums_of(spec);
-    // A sandbox hides the store, and a configured command is not the script that has asked.
-    let can_share = !sums.is_empty() && program.options.sandbox.is_none() && program.request.script.is_some();
+    let sums = sums_of(spec, kind);
+    // A sandbox hides the store.
+    let can_share = !sums.is_empty() && around.sandbox.is_none();
     let Some(store) = store.filter(|_| can_share) else { return Ok(Cow::Borrowed(job)) };
     let absent = store.keep_here(sums).await;
     let mut lines = String::new();
@@ -56,15 +52,15 @@ pub(crate) async fn provide<'a>(
     if !absent.is_empty() && !store.keep_here(absent).await.is_empty() {
         return Ok(Cow::Borrowed(job));
     }
-    program.request.env.insert(VARIABLE.into(), lines);
+    around.shared_inputs = Some(lines);
     let mut rest = job.clone();
     rest.stored_files.retain(|file| !is_shared(file));
     Ok(Cow::Owned(rest))
 }
 
 /// Keeps the store from deleting the shared inputs as surplus copies: a call may import a module hours after its start.
-pub(crate) async fn keep(store: Option<&FileStore>, spec: &JobSpec) -> Infallible {
-    let sums = sums_of(spec);
+pub(crate) async fn keep(store: Option<&FileStore>, spec: &JobSpec, kind: PayloadKind) -> Infallible {
+    let sums = sums_of(spec, kind);
     let Some(store) = store.filter(|_| !sums.is_empty()) else { return std::future::pending().await };
     loop {
         tokio::time::sleep(store.promise_time() / 2).await;

@@ -12,10 +12,9 @@ use file_store::{CancelFlag, PacedWriter, Tree};
 use protocol::{FailureReason, Outcome};
 use tokio::time::{Instant, sleep_until};
 
-use crate::executor::builtin::timeout_text;
+use crate::os::shortage::has_room;
 use crate::output::reads::{Reader, Reads};
-use crate::runner::input_files::has_room;
-use crate::runner::running::{RunningAttempt, StopLevel};
+use crate::runner::running::{RunningAttempt, StopLevel, timeout_text};
 use crate::runner::shares::WatchedPaths;
 use crate::runner::shares::threads::{on_own_thread, with_own_descriptors};
 

@@ -6,34 +6,28 @@ mod folder;
 mod process;
 mod temporary;
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Error, Result, Write as _};
-use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
-use std::process::{Command, ExitCode};
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime};
 
 pub use ::chunk::RUNNER;
 use ::chunk::{ITEM_VARIABLE, Item, ItemEnd, OVERFLOW, Plan, Record, Retries};
-use bytes::Bytes;
+use protocol::FailureReason;
 use protocol::chunk_rounds::{MOVES_VARIABLE, ROUND_VARIABLE};
 use protocol::limits::OUTPUT_HEAD_BYTES;
-use protocol::{AttemptEnd, FailureReason, numbering};
 
 use self::folder::ChunkFolder;
 use self::process::{ItemProcess, Signals};
 use self::temporary::TemporaryFolders;
-use super::direct;
-use crate::os::search::{find_program, is_program};
+use super::docker::job::SupervisedJob;
+use crate::os::search::is_program;
 use crate::output::mask::SecretMask;
-use crate::plan::command::{FIXED_VARIABLE, ProgramLimits, plan_script, with_unix_line_ends};
-use crate::plan::control::StartRequest;
-use crate::plan::threads;
-use crate::plan::warnings::{files_discarded, interpreter_missing, processes_killed};
-use crate::runner::environments::{Venv, is_python};
-use crate::runner::program::ended;
-use crate::supervisor::docker::job::SupervisedJob;
+use crate::plan::control::failure;
+use crate::plan::warnings::{files_discarded, processes_killed};
+use crate::plan::{Program, Surroundings, own_variables, plan};
 
 /// Shortest time between two lines of progress.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(250);
@@ -44,7 +38,7 @@ const NO_COMMAND: u8 = 127;
 pub fn main(mut args: impl Iterator<Item = OsString>) -> ExitCode {
     let result = args.next().ok_or_else(|| Error::other("it is started by a node")).and_then(|path| {
         let plan = Plan::parse(&fs::read(path)?).ok_or_else(|| Error::other("its payload is invalid"))?;
-        Runner::new(&plan)?.run()
+        ChunkRunner::new(&plan)?.run()
     });
     match result {
         Ok(code) => ExitCode::from(code),
@@ -55,17 +49,12 @@ pub fn main(mut args: impl Iterator<Item = OsString>) -> ExitCode {
     }
 }
 
-struct Runner<'a> {
+struct ChunkRunner<'a> {
     plan: &'a Plan,
     folder: ChunkFolder,
     signals: Signals,
-    /// The variables of the job, for an item's folder.
-    env: BTreeMap<String, String>,
-    /// The value of [`FIXED_VARIABLE`].
-    fixed: String,
+    around: Surroundings,
     temporary: TemporaryFolders,
-    /// Set if the job has packages.
-    venv: Option<Venv>,
     /// Set if items have the link for `docker`.
     docker: Option<SupervisedJob>,
     /// The number of this attempt of the job.
@@ -80,19 +69,16 @@ struct Runner<'a> {
     done: usize,
     /// Those of them that have failed.
     failed: usize,
-    shell: String,
     mask: SecretMask,
     /// What is left of the job's output for whole records. Stand-ins have the rest.
     free_bytes: usize,
     overflow: Option<File>,
 }
 
-impl<'a> Runner<'a> {
+impl<'a> ChunkRunner<'a> {
     fn new(plan: &'a Plan) -> Result<Self> {
         let signals = Signals::new()?;
-        let mut env: BTreeMap<String, String> = std::env::vars_os()
-            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-            .collect();
+        let mut env = own_variables();
         let top = env.get("UNDERSTUDY_DIR").ok_or_else(|| Error::other("it is started by a node"))?.clone();
         let folder = ChunkFolder::open(top.as_ref(), plan)?;
         let temporary = TemporaryFolders::take_from(&mut env);
@@ -102,28 +88,23 @@ impl<'a> Runner<'a> {
             }
         }
         env.remove("PWD");
-        // Only the runner of `sbatch` gets it.
-        env.remove("UNDERSTUDY_SLURM_LINKS");
+        let docker = SupervisedJob::of_this_program();
         let attempt = env.get("UNDERSTUDY_ATTEMPT").and_then(|number| number.parse::<u32>().ok());
         let round = env.remove(ROUND_VARIABLE).and_then(|number| number.parse::<u32>().ok());
         Ok(Self {
             plan,
             folder,
             signals,
-            fixed: env.remove(FIXED_VARIABLE).unwrap_or_default(),
             temporary,
-            venv: Venv::take_from(&mut env),
-            docker: SupervisedJob::of_this_program(),
             job_attempt: attempt.unwrap_or(1),
             recorded_attempt: attempt.filter(|number| *number > 1 && round.is_some()),
             first_round: round.unwrap_or(1),
             moves: env.remove(MOVES_VARIABLE).is_some(),
             done: 0,
             failed: 0,
-            // The job may have a `PATH` without a shell.
-            shell: find_program("sh").unwrap_or_else(|| "/bin/sh".into()),
             mask: SecretMask::new(plan.secrets.iter().filter_map(|name| Some(env.get(name)?.as_str()))),
-            env,
+            around: Surroundings::of_chunk(env, docker.as_ref().map(|found| found.job.clone())),
+            docker,
             free_bytes: OUTPUT_HEAD_BYTES,
             overflow: None,
         })
@@ -208,6 +189,9 @@ impl<'a> Runner<'a> {
 
     fn attempt(&mut self, item: &Item, round: u32) -> Record {
         let mut record = Record { number: item.number, attempt: self.recorded_attempt, ..Record::default() };
+        let attempt = self.job_attempt.saturating_add(round - self.first_round);
+        self.around.fix("UNDERSTUDY_ATTEMPT", attempt.to_string());
+        self.around.fix(ITEM_VARIABLE, item.number.to_string());
         if let Err(error) = self.run_item(item, round, &mut record) {
             fail(&mut record, FailureReason::Exit, format!("running it in its chunk: {error}"));
         }
@@ -217,10 +201,19 @@ impl<'a> Runner<'a> {
     fn run_item(&mut self, item: &Item, round: u32, record: &mut Record) -> Result<()> {
         self.folder.prepare(item, round)?;
         self.temporary.empty()?;
-        let attempt = self.job_attempt.saturating_add(round - self.first_round);
+        let start = match plan(&Program::of_item(&self.plan.script_of(item), item, is_program), &self.around)
+        {
+            Ok(start) => start,
+            Err(error) => {
+                fail(record, FailureReason::Exit, error);
+                return Ok(());
+            }
+        };
+        record.warnings.clone_from(&start.warnings);
+        std::env::set_current_dir(self.folder.current())?;
         let began = Instant::now();
         let began_at = SystemTime::now();
-        let exit = self.start(item, attempt, record)?.wait()?;
+        let exit = ItemProcess::start(&start, &self.folder.script(), &self.mask, &self.signals)?.wait()?;
         record.ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         // After a stop, the grace period is for the item's record, and the supervisor ends the containers.
         let docker = self.docker.as_ref().filter(|_| !self.signals.is_stopped());
@@ -233,10 +226,9 @@ impl<'a> Runner<'a> {
         if let Some(error) = memory_error {
             fail(record, FailureReason::Memory, error);
         } else if !self.signals.is_stopped() {
-            let no_limits = ProgramLimits { timeout_ms: None, quiet_ms: None };
-            match ended(exit.status.code(), exit.status.signal(), None, no_limits) {
-                (AttemptEnd::Failure(reason), error) => fail(record, reason, error.unwrap_or_default()),
-                _ => record.end = ItemEnd::Succeeded,
+            match failure(exit.status.code(), exit.status.signal()) {
+                Some((reason, error)) => fail(record, reason, error),
+                None => record.end = ItemEnd::Succeeded,
             }
         }
         if let Some(error) = self.folder.keep_results(item, record) {
@@ -246,61 +238,6 @@ impl<'a> Runner<'a> {
             record.warnings.extend(files_discarded(&record.left_behind));
         }
         Ok(())
-    }
-
-    /// Starts an item as the supervisor would start its job: a typed command without a shell if that makes no difference.
-    fn start(&self, item: &Item, attempt: u32, record: &mut Record) -> Result<ItemProcess<'_>> {
-        let text = with_unix_line_ends(&Bytes::copy_from_slice(self.plan.script_of(item).as_bytes()));
-        let mut script = plan_script(self.shell.clone(), &text, is_program);
-        let named = plan_script(self.shell.clone(), &text, |_| true).program;
-        if self.venv.is_none() || !is_python(&named) {
-            record.warnings.extend(interpreter_missing(&named, &script.program, "sh"));
-        }
-        let mut env = self.env.clone();
-        env.extend(item.env.clone().into_iter().filter(|(name, _)| !self.is_fixed(name)));
-        if let Some(count) = env.remove(threads::CHUNK_VARIABLE) {
-            threads::add_to(&mut env, count, &text, &item.args);
-        }
-        env.insert("UNDERSTUDY_ATTEMPT".into(), attempt.to_string());
-        env.insert(ITEM_VARIABLE.into(), item.number.to_string());
-        let mut args = item.args.clone();
-        if let Some(venv) = &self.venv {
-            venv.add_to(&mut env);
-            venv.redirect(&mut script, &mut args).map_err(Error::other)?;
-        }
-        let mut request = StartRequest {
-            program: script.program,
-            args,
-            script: Some(script.text.clone()),
-            env,
-            ..StartRequest::default()
-        };
-        if let Some(docker) = &self.docker {
-            docker.job.add_link(&mut request);
-        }
-        let command = |program: &str| {
-            let mut command = Command::new(program);
-            command.env_clear().envs(&request.env).current_dir(self.folder.current());
-            command
-        };
-        if let Some(path) = direct::program(&request) {
-            let mut direct = command(&path);
-            direct.arg0(&request.args[0]).args(&request.args[1..]).env("PWD", self.folder.current());
-            // After any error, the shell gives its own message and exit code.
-            if let Ok(process) = ItemProcess::start(direct, &self.mask, &self.signals) {
-                return Ok(process);
-            }
-        }
-        let mut interpreter = command(&request.program);
-        interpreter.args(script.first_arg).arg(self.folder.write_script(&script.text)?).args(&request.args);
-        ItemProcess::start(interpreter, &self.mask, &self.signals)
-    }
-
-    /// Whether the node would override this variable in the `env` of a job.
-    fn is_fixed(&self, name: &str) -> bool {
-        // These are not set with the others.
-        let is_own = ["UNDERSTUDY_DIR", numbering::VARIABLE, numbering::ORIGINAL_VARIABLE].contains(&name);
-        (is_own && self.env.contains_key(name)) || self.fixed.split('=').any(|fixed| fixed == name)
     }
 
     /// Prints a record, or moves it to the overflow file.

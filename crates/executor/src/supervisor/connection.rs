@@ -13,7 +13,7 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use serde::Serialize;
 
 use crate::os::descriptors;
-use crate::plan::control::{self, StartOptions, StartRequest};
+use crate::plan::{StartPlan, control};
 
 /// Message from the node.
 pub(super) enum NodeMessage {
@@ -25,10 +25,9 @@ pub(super) enum NodeMessage {
 
 /// Program to start.
 pub(super) struct ProgramStart {
-    pub(super) request: StartRequest,
-    pub(super) options: StartOptions,
-    /// Standard output and standard error. `None` means those of the supervisor.
-    pub(super) outputs: Option<(OwnedFd, OwnedFd)>,
+    pub(super) plan: StartPlan,
+    /// Standard output and standard error.
+    pub(super) outputs: [OwnedFd; 2],
     /// Length of the request.
     pub(super) bytes: usize,
 }
@@ -132,18 +131,11 @@ impl NodeConnection {
         match control::parse_header(header)? {
             control::Header::Term { start_number } => Ok(NodeMessage::Term(start_number)),
             control::Header::Start { body_bytes } => {
-                let [stdout, stderr] =
-                    <[OwnedFd; 2]>::try_from(outputs).map_err(|_| Error::from(ErrorKind::InvalidData))?;
+                let outputs = outputs.try_into().map_err(|_| ErrorKind::InvalidData)?;
                 let mut body = vec![0; body_bytes];
                 (&self.socket).read_exact(&mut body)?;
-                let (request, options) = control::parse(&body)?;
-                let outputs = Some((stdout, stderr));
-                Ok(NodeMessage::Start(Box::new(ProgramStart {
-                    request,
-                    options,
-                    outputs,
-                    bytes: body_bytes,
-                })))
+                let plan = control::parse(&body)?;
+                Ok(NodeMessage::Start(Box::new(ProgramStart { plan, outputs, bytes: body_bytes })))
             }
         }
     }

@@ -59,10 +59,8 @@ impl AttemptFolder {
     }
 
     /// Removes the script. Returns true if nothing else has changed, so that the next attempt can use the folder.
-    pub(super) fn is_reusable(&self, has_script: bool) -> bool {
-        if has_script && fs::remove_file(self.script()).is_err() {
-            return false;
-        }
+    pub(super) fn is_reusable(&self) -> bool {
+        let _ = fs::remove_file(self.script());
         let names = |folder: &Path| {
             fs::read_dir(folder).map(|entries| entries.flatten().map(|entry| entry.file_name()))
         };
@@ -103,11 +101,11 @@ mod tests {
             for _ in 0..2 {
                 folder.prepare().unwrap();
                 fs::write(folder.script(), "true").unwrap();
-                assert!(folder.is_reusable(true), "{number}");
+                assert!(folder.is_reusable(), "{number}");
             }
             folder.prepare().unwrap();
             change(folder.work());
-            assert!(!folder.is_reusable(false), "{number}");
+            assert!(!folder.is_reusable(), "{number}");
         }
     }
 }

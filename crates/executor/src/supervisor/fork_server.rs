@@ -14,13 +14,13 @@
 //! A *reused* server leads its own group and is the program itself. With STARTED it sends its processor time so far. It says EXITED
 //! only after a success that has left nothing behind; otherwise it exits as any program does.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{ErrorKind, Result};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
-use std::process::{Command, ExitStatus};
+use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -30,14 +30,14 @@ use nix::unistd::{Pid, getpid};
 use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, recv, socketpair};
 use system::processes::PROC;
 
-use super::connection::ProgramStart;
 use super::folder::AttemptFolder;
 use super::memory::MemoryMeter;
-use super::start::{Streams, configure, spawn};
+use super::start::start_with_args;
 use crate::os::attempt_cgroup::AttemptCgroup;
 use crate::os::descriptors;
 use crate::os::reaping::ProcessUsage;
-use crate::plan::control::StartRequest;
+use crate::os::spawn::NewProcess;
+use crate::plan::StartPlan;
 use crate::plan::preload::{ATTEMPT_VARIABLES, PreloadKey};
 
 const SERVER: &str = include_str!("fork_server.py");
@@ -83,34 +83,31 @@ impl ForkServer {
     /// A message on `node` ends the wait for a new server.
     pub(super) fn fork(
         &mut self,
-        start: &ProgramStart,
-        (folder, cgroup): (&AttemptFolder, Option<&AttemptCgroup>),
-        streams: &Streams,
+        plan: &StartPlan,
+        process: &NewProcess<'_>,
+        folder: &AttemptFolder,
         node: BorrowedFd<'_>,
     ) -> Option<Pid> {
-        let key = start.options.preload;
+        let key = plan.preload;
         let has_failed = std::mem::replace(&mut self.key, key) == key && self.process.is_none();
         if key.is_none() || has_failed {
             return None;
         }
-        let Some(request) = request(start, cgroup) else {
+        let Some(request) = request(plan, process.cgroup) else {
             *self = Self::default();
             return None;
         };
-        if !start.request.env.contains_key("TMPDIR") {
-            folder.create_temporary().ok()?;
-        }
         // One that was idle may be stale, or killed.
-        let forked = self.process.as_mut().and_then(|server| server.fork(&request, streams).ok());
+        let forked = self.process.as_mut().and_then(|server| server.fork(&request, process).ok());
         forked.or_else(|| {
             self.process = None;
-            let mut server = ServerProcess::start(start, folder, streams).ok()?;
-            if let Err(error) = server.wait_until_ready(start.request.memory_bytes, node) {
+            let mut server = ServerProcess::start(plan, folder, process).ok()?;
+            if let Err(error) = server.wait_until_ready(plan.limits.memory_bytes, node) {
                 // The end of this attempt says nothing about the next.
                 self.key = key.filter(|_| error.kind() != ErrorKind::Interrupted);
                 return None;
             }
-            let pid = server.fork(&request, streams).ok()?;
+            let pid = server.fork(&request, process).ok()?;
             self.process = Some(server);
             Some(pid)
         })
@@ -153,12 +150,12 @@ impl ForkServer {
 }
 
 /// Returns what differs between the attempts of a server. `None` if it cannot be sent.
-fn request(start: &ProgramStart, cgroup: Option<&AttemptCgroup>) -> Option<Vec<u8>> {
-    let StartRequest { env, args, .. } = &start.request;
+fn request(plan: &StartPlan, cgroup: Option<&AttemptCgroup>) -> Option<Vec<u8>> {
+    let (env, args) = (&plan.env, &plan.command.args);
     let variables: Vec<String> =
         ATTEMPT_VARIABLES.iter().filter_map(|name| Some(format!("{name}={}", env.get(*name)?))).collect();
     let procs_file = cgroup.map(AttemptCgroup::procs_file).unwrap_or_default();
-    let (nice, count) = (start.options.nice.to_string(), variables.len().to_string());
+    let (nice, count) = (plan.limits.nice.to_string(), variables.len().to_string());
     let mut words = vec![nice.as_bytes(), procs_file.as_os_str().as_bytes(), count.as_bytes()];
     words.extend(variables.iter().chain(args).map(String::as_bytes));
     let request = words.join(&0);
@@ -167,21 +164,24 @@ fn request(start: &ProgramStart, cgroup: Option<&AttemptCgroup>) -> Option<Vec<u
 
 impl ServerProcess {
     /// What the imports print belongs to this attempt.
-    fn start(start: &ProgramStart, folder: &AttemptFolder, streams: &Streams) -> Result<Self> {
-        let request = &start.request;
+    fn start(plan: &StartPlan, folder: &AttemptFolder, process: &NewProcess<'_>) -> Result<Self> {
         let (ours, theirs) =
             socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
         // The node removes it with the folder, after this attempt.
         let path = folder.path().join("fork_server.py");
         fs::write(&path, SERVER)?;
-        let mut command = match &start.options.activation {
-            Some(activation) => activation.command(&request.program),
-            None => Command::new(&request.program),
-        };
-        command.arg(path).arg(folder.script()).arg(if start.options.is_reused { "reuse" } else { "fork" });
-        configure(&mut command, request, folder, streams.try_clone()?)?;
+        let streams = [theirs.as_fd(), process.streams[1], process.streams[2]];
         // No program is in the supervisor's group. By that, measurements tell the server from them.
-        let pid = spawn(command.stdin(theirs).process_group(getpid().as_raw()))?;
+        let server = NewProcess {
+            group: getpid().as_raw(),
+            env: process.env.clone(),
+            streams,
+            nice: 0,
+            cgroup: None,
+            forks: false,
+        };
+        let mode = if plan.is_reused { "reuse" } else { "fork" };
+        let pid = start_with_args(plan, &server, &[path.as_ref(), folder.script().as_ref(), mode.as_ref()])?;
         Ok(Self { pid: Some(pid), socket: Some(ours), earlier_cpu_us: 0 })
     }
 
@@ -204,14 +204,9 @@ impl ServerProcess {
     }
 
     /// The child says STARTED before it runs the script. So after an error the script has not run, and cannot once `self` is dropped.
-    fn fork(&mut self, request: &[u8], streams: &Streams) -> Result<Pid> {
-        let empty = streams.input.is_none().then(|| File::open("/dev/null")).transpose()?;
-        let (Some(socket), Some(input), Some((stdout, stderr))) =
-            (&self.socket, streams.input.as_ref().or(empty.as_ref()), &streams.outputs)
-        else {
-            return Err(ErrorKind::BrokenPipe.into());
-        };
-        descriptors::send(socket.as_fd(), request, &[input.as_fd(), stdout.as_fd(), stderr.as_fd()])?;
+    fn fork(&mut self, request: &[u8], process: &NewProcess<'_>) -> Result<Pid> {
+        let socket = self.socket.as_ref().ok_or(ErrorKind::BrokenPipe)?;
+        descriptors::send(socket.as_fd(), request, &process.streams)?;
         match self.receive(FORK_TIMEOUT_MS.into())? {
             Answer::Started { pid, earlier_cpu_us } => {
                 self.earlier_cpu_us = earlier_cpu_us;

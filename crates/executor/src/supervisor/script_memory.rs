@@ -10,13 +10,11 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::GRACE_PERIOD;
-use super::connection::ProgramStart;
 use super::memory::MeasuredProcess;
 use crate::os::attempt_cgroup::AttemptCgroup;
 use crate::os::node_cgroup::field;
-use crate::os::search::OWN_PROGRAM;
-use crate::plan::command::SLURM_RUNNER;
+use crate::plan::surroundings::GRACE_PERIOD;
+use crate::plan::{PayloadKind, StartPlan, Variables};
 
 /// Tells the runner the path of that file, which may be relative to the program's folder.
 const EVENTS_VARIABLE: &str = "UNDERSTUDY_SLURM_MEMORY_EVENTS";
@@ -44,13 +42,12 @@ pub(super) struct ScriptMemory {
 impl ScriptMemory {
     /// Prepares the start of a script of `sbatch` with a memory limit. `None` for any other program. `work` is the program's folder.
     pub(super) fn prepare(
-        start: &mut ProgramStart,
+        plan: &StartPlan,
+        added: &mut Variables,
         cgroup: Option<&AttemptCgroup>,
         work: &Path,
     ) -> Option<Self> {
-        let is_of_sbatch = start.request.program == OWN_PROGRAM
-            && start.options.interpreter_arg.as_deref() == Some(SLURM_RUNNER);
-        if !is_of_sbatch || start.request.memory_bytes == 0 {
+        if plan.kind != PayloadKind::Sbatch || plan.limits.memory_bytes == 0 {
             return None;
         }
         let mut events = PathBuf::from(OWN_EVENTS);
@@ -58,17 +55,17 @@ impl ScriptMemory {
             cgroup.kill_singly();
             events = cgroup.events_file();
         }
-        start.request.env.insert(EVENTS_VARIABLE.into(), events.to_string_lossy().into_owned());
-        if let Some(job) = &start.options.docker {
+        added.insert(EVENTS_VARIABLE.into(), events.to_string_lossy().into_owned());
+        if let Some(job) = &plan.docker {
             let records = job.records_of(std::process::id().cast_signed());
-            start.request.env.insert(CONTAINERS_VARIABLE.into(), records.to_string_lossy().into_owned());
+            added.insert(CONTAINERS_VARIABLE.into(), records.to_string_lossy().into_owned());
         }
         Some(Self {
             events: work.join(events),
             look_at: cgroup.map(|_| Instant::now()),
             killed: BTreeSet::new(),
             has_run_out: false,
-            grace: start.options.kill_grace_ms.map_or(GRACE_PERIOD, Duration::from_millis),
+            grace: plan.limits.kill_grace.unwrap_or(GRACE_PERIOD),
             term_at: None,
         })
     }
@@ -125,19 +122,18 @@ impl ScriptMemory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::control::{StartOptions, StartRequest};
+    use crate::plan::Limits;
 
-    fn start_of(runner: &str) -> ProgramStart {
-        let request =
-            StartRequest { program: OWN_PROGRAM.into(), memory_bytes: 100, ..StartRequest::default() };
-        let options = StartOptions { interpreter_arg: Some(runner.into()), ..StartOptions::default() };
-        ProgramStart { request, options, outputs: None, bytes: 0 }
+    fn plan_of(kind: PayloadKind) -> StartPlan {
+        StartPlan { kind, limits: Limits { memory_bytes: 100, ..Limits::default() }, ..StartPlan::default() }
     }
 
     #[test]
     fn the_largest_processes_are_killed_until_the_rest_fits() {
         let work = tempfile::tempdir().unwrap();
-        let mut memory = ScriptMemory::prepare(&mut start_of(SLURM_RUNNER), None, work.path()).unwrap();
+        let mut memory =
+            ScriptMemory::prepare(&plan_of(PayloadKind::Sbatch), &mut Variables::new(), None, work.path())
+                .unwrap();
         let processes =
             [(1, 5), (2, 70), (3, 60), (4, 65)].map(|(pid, bytes)| MeasuredProcess { pid, bytes });
         let now = Instant::now();
@@ -153,14 +149,24 @@ mod tests {
         let jobs = tempfile::tempdir().unwrap();
         let cgroup = AttemptCgroup::create(jobs.path(), "7", 100, 1).unwrap();
         let kills_all = || fs::read_to_string(jobs.path().join("7/memory.oom.group")).unwrap() == "1";
-        assert!(ScriptMemory::prepare(&mut start_of("other"), Some(&cgroup), jobs.path()).is_none());
+        assert!(
+            ScriptMemory::prepare(
+                &plan_of(PayloadKind::Script),
+                &mut Variables::new(),
+                Some(&cgroup),
+                jobs.path()
+            )
+            .is_none()
+        );
         assert!(kills_all());
 
-        let mut start = start_of(SLURM_RUNNER);
-        let mut memory = ScriptMemory::prepare(&mut start, Some(&cgroup), jobs.path()).unwrap();
+        let mut added = Variables::new();
+        let mut memory =
+            ScriptMemory::prepare(&plan_of(PayloadKind::Sbatch), &mut added, Some(&cgroup), jobs.path())
+                .unwrap();
         assert!(!kills_all());
         let events = jobs.path().join("7/memory.events");
-        assert_eq!(Path::new(&start.request.env[EVENTS_VARIABLE]), events);
+        assert_eq!(Path::new(&added[EVENTS_VARIABLE]), events);
         fs::write(&events, "oom 0\noom_kill 0\n").unwrap();
         assert!(!memory.is_overdue(memory.next().unwrap()));
         fs::write(&events, "oom 1\noom_kill 1\n").unwrap();

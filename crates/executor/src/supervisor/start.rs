@@ -1,198 +1,127 @@
-//! Starts the program of an attempt: its files, its standard input, and its limits.
+//! Carries out a plan: writes the files and the script, and starts the program.
 
 use std::collections::BTreeMap;
 use std::env;
+use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions};
 use std::io::{Error, ErrorKind, Result, Seek, Write};
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::fs::OpenOptionsExt;
-use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::path::Path;
 
 use bytes::Bytes;
 use nix::libc;
-use nix::sys::signal::SigSet;
 use nix::unistd::Pid;
 use protocol::submit::is_file_name;
 
 use super::connection::ProgramStart;
-use super::direct;
-use super::folder::AttemptFolder;
-use super::fork_server::ForkServer;
+use super::{Supervisor, direct};
 use crate::os::attempt_cgroup::AttemptCgroup;
-use crate::os::search::find_program_in;
-use crate::plan::control::{STDIN, StartRequest, WORK};
+use crate::os::search::{OWN_PROGRAM, find_program_in};
+use crate::os::shortage::lacking;
+use crate::os::spawn::NewProcess;
+use crate::plan::conda::Activation;
+use crate::plan::control::{STDIN, WORK};
 use crate::plan::launcher::Launch;
-use crate::runner::no_outcome::lacking;
+use crate::plan::{StartPlan, Variables};
 
-/// Starts a program. Returns its pid, which also is its process group. The program joins `cgroup` if there is one. A script that
-/// was not needed is removed from the request. The pid of an isolated program is that of its launcher.
-pub(super) fn start(
-    start: &mut ProgramStart,
-    folder: &AttemptFolder,
-    cgroup: Option<&AttemptCgroup>,
-    server: (&mut ForkServer, BorrowedFd<'_>),
-) -> Result<(Pid, Option<Launch>)> {
-    let (request, options, work) = (&start.request, &start.options, folder.work());
-    let prepared_input =
-        options.prepared.as_deref().map(|prepared| take_over(prepared, work)).transpose()?.flatten();
-    write_inputs(work, &request.files, &options.executables)?;
-    let input = match prepared_input {
-        Some(file) => Some(file),
-        None => request.stdin.as_deref().filter(|bytes| !bytes.is_empty()).map(stdin).transpose()?,
-    };
-    let streams = Streams { input, outputs: start.outputs.take() };
-    if let Some(sandbox) = &options.sandbox {
-        env::set_current_dir(folder.path())?;
-        let (mut command, launch) = sandbox.command(request, options, folder.path())?;
-        connect(&mut command, streams);
-        if cgroup.is_some() || options.nice > 0 {
-            start_by_fork(&mut command, cgroup.map(AttemptCgroup::procs_file), options.nice);
+impl Supervisor {
+    /// Returns the pid of the program or its launcher, which also is its process group. It gets the `added` variables too.
+    pub(super) fn start(
+        &mut self,
+        start: &ProgramStart,
+        cgroup: Option<&AttemptCgroup>,
+        added: &Variables,
+    ) -> Result<(Pid, Option<Launch>)> {
+        let ProgramStart { plan, outputs: [stdout, stderr], .. } = start;
+        self.limits.limit_open_files(plan.limits.open_files)?;
+        self.folder.prepare()?;
+        self.docker.set(plan.docker.clone())?;
+        let (folder, work) = (&self.folder, self.folder.work());
+        let prepared =
+            plan.inputs.prepared.as_deref().map(|prepared| take_over(prepared, work)).transpose()?;
+        write_inputs(work, &plan.inputs.files, &plan.inputs.executables)?;
+        let input = prepared.flatten().map_or_else(|| stdin(plan), Ok)?;
+        let mut process = new_process(plan, [input.as_fd(), stdout.as_fd(), stderr.as_fd()], cgroup);
+        if let Some(sandbox) = &plan.sandbox {
+            env::set_current_dir(folder.path())?;
+            let (launcher, launch) = sandbox.command(plan, added, folder.path())?;
+            process.env = launcher.get_envs().filter_map(|(name, value)| Some((name, value?))).collect();
+            let words: Vec<&OsStr> =
+                [launcher.get_program()].into_iter().chain(launcher.get_args()).collect();
+            return Ok((process.spawn(words[0], &words)?, Some(launch)));
         }
-        // The launch removes its own script.
-        start.request.script = None;
-        return Ok((spawn(&mut command)?, Some(launch)));
-    }
-    env::set_current_dir(options.workdir.as_deref().unwrap_or(work))?;
-    let pid = start_here(start, folder, cgroup, streams, server);
-    // A folder that the supervisor stayed in could not be unmounted.
-    env::set_current_dir(folder.path())?;
-    Ok((pid?, None))
-}
-
-/// Standard input, output and error of a program.
-pub(super) struct Streams {
-    pub(super) input: Option<File>,
-    pub(super) outputs: Option<(OwnedFd, OwnedFd)>,
-}
-
-impl Streams {
-    pub(super) fn try_clone(&self) -> Result<Self> {
-        let outputs = match &self.outputs {
-            Some((stdout, stderr)) => Some((stdout.try_clone()?, stderr.try_clone()?)),
-            None => None,
-        };
-        Ok(Self { input: self.input.as_ref().map(File::try_clone).transpose()?, outputs })
+        let temporary;
+        if !plan.env.contains_key("TMPDIR") {
+            temporary = folder.create_temporary()?;
+            process.env.insert("TMPDIR".as_ref(), temporary.as_ref());
+        }
+        process.env.entry("HOME".as_ref()).or_insert(work.as_ref());
+        process.env.insert("UNDERSTUDY_DIR".as_ref(), work.as_ref());
+        process.env.extend(added.iter().map(|(name, value)| (OsStr::new(name), OsStr::new(value))));
+        env::set_current_dir(plan.workdir.as_deref().unwrap_or(work))?;
+        let fork = || self.server.fork(plan, &process, folder, self.node.socket());
+        let pid = start_here(plan, &process, &folder.script(), fork);
+        // A folder that the supervisor stayed in could not be unmounted.
+        env::set_current_dir(folder.path())?;
+        Ok((pid?, None))
     }
 }
 
-/// Starts a program in the current folder.
-fn start_here(
-    start: &mut ProgramStart,
-    folder: &AttemptFolder,
-    cgroup: Option<&AttemptCgroup>,
-    streams: Streams,
-    (server, node): (&mut ForkServer, BorrowedFd<'_>),
+/// It leads a process group, so that killing that does not kill its parent.
+pub(super) fn new_process<'a>(
+    plan: &'a StartPlan,
+    streams: [BorrowedFd<'a>; 3],
+    cgroup: Option<&'a AttemptCgroup>,
+) -> NewProcess<'a> {
+    let env = plan.env.iter().map(|(name, value)| (name.as_ref(), value.as_ref())).collect();
+    let nice = plan.limits.nice;
+    NewProcess { env, streams, group: 0, nice, cgroup, forks: cgroup.is_some() || nice > 0 }
+}
+
+/// Starts a job or an item in the current folder. Once its script is written to `script`, `fork` may start it instead.
+pub(super) fn start_here(
+    plan: &StartPlan,
+    process: &NewProcess<'_>,
+    script: &Path,
+    fork: impl FnOnce() -> Option<Pid>,
 ) -> Result<Pid> {
-    let (request, options) = (&start.request, &start.options);
-    let needs_fork = cgroup.is_some() || options.nice > 0;
-    // After a fork, the C library treats a file that is no program in another way than a shell. After any error, the shell gives
-    // its own message and exit code.
-    if !needs_fork
-        && options.activation.is_none()
-        && let Some(path) = direct::program(request)
-        && let Ok(child) =
-            streams.try_clone().and_then(|streams| start_without_shell(&path, request, folder, streams))
-    {
-        start.request.script = None;
-        return Ok(child);
-    }
-    let mut command = match &options.activation {
-        Some(activation) => activation.command(&request.program),
-        None => command(&request.program, request.env.get("PATH")),
-    };
-    if let Some(script) = &request.script {
-        let path = folder.script();
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-        file.write_all(script)?;
-        command.args(&options.interpreter_arg).arg(path);
-    }
-    if let Some(pid) = server.fork(start, (folder, cgroup), &streams, node) {
+    // After any error, the shell gives its own message and exit code.
+    if let Some(pid) = direct::start(plan, process) {
         return Ok(pid);
     }
-    configure(command.args(&request.args), request, folder, streams)?;
-    if needs_fork {
-        start_by_fork(&mut command, cgroup.map(AttemptCgroup::procs_file), options.nice);
+    let mut args = Vec::from_iter(plan.command.interpreter_arg.as_ref().map(OsStr::new));
+    if let Some(text) = &plan.command.script {
+        // Some file systems write a file to disk at once if it has been truncated.
+        let _ = fs::remove_file(script);
+        OpenOptions::new().write(true).create_new(true).mode(0o600).open(script)?.write_all(text)?;
+        args.push(script.as_ref());
     }
-    match spawn(&mut command) {
-        Err(error) if error.raw_os_error() == Some(libc::ENOEXEC) => {
-            // Most C libraries run a script without a `#!` line by a shell, but not in `posix_spawn`.
-            start_by_fork(&mut command, None, 0);
-            spawn(&mut command)
-        }
-        child => child,
+    args.extend(plan.command.args.iter().map(OsStr::new));
+    fork().map_or_else(|| start_with_args(plan, process, &args), Ok)
+}
+
+/// Starts the plan's program with these arguments, after the scripts of its conda environment.
+pub(super) fn start_with_args(plan: &StartPlan, process: &NewProcess<'_>, args: &[&OsStr]) -> Result<Pid> {
+    let mut program = plan.command.program.clone();
+    if plan.activation.is_some() && program == OWN_PROGRAM {
+        // For the shell, that path leads to the shell.
+        program = format!("/proc/{}/exe", std::process::id());
     }
-}
-
-/// Starts the program at `path` as `exec "$@"` would.
-fn start_without_shell(
-    path: &str,
-    request: &StartRequest,
-    folder: &AttemptFolder,
-    streams: Streams,
-) -> Result<Pid> {
-    let (name, args) = request.args.split_first().ok_or(ErrorKind::InvalidInput)?;
-    let mut command = Command::new(path);
-    configure(command.arg0(name).args(args), request, folder, streams)?;
-    spawn(command.env("PWD", env::current_dir()?))
-}
-
-/// Gives a command its environment, its streams and its process group.
-pub(super) fn configure(
-    command: &mut Command,
-    request: &StartRequest,
-    folder: &AttemptFolder,
-    streams: Streams,
-) -> Result<()> {
-    command.env_clear().env("HOME", folder.work()).envs(&request.env).env("UNDERSTUDY_DIR", folder.work());
-    if !request.env.contains_key("TMPDIR") {
-        command.env("TMPDIR", folder.create_temporary()?);
-    }
-    connect(command, streams);
-    Ok(())
-}
-
-fn connect(command: &mut Command, streams: Streams) {
-    if let Some((stdout, stderr)) = streams.outputs {
-        command.stdout(stdout).stderr(stderr);
-    }
-    command.stdin(streams.input.map_or_else(Stdio::null, Stdio::from));
-    // A separate process group, so that killing it does not kill the supervisor.
-    command.process_group(0);
-}
-
-/// Returns the command for a program. Looks its name up, because the standard library does that only in a forked child.
-fn command(program: &str, search_path: Option<&String>) -> Command {
-    let found =
-        search_path.filter(|_| !program.contains('/')).and_then(|path| find_program_in(path, program));
-    let mut command = Command::new(found.as_deref().unwrap_or(program));
-    command.arg0(program);
-    command
-}
-
-/// Starts a command in the current folder. It inherits limits and priority from the supervisor ([`super::inherited`]), so that the
-/// standard library can use `posix_spawn`. A fork would copy the supervisor's page tables, which takes longer than a short program.
-pub(super) fn spawn(command: &mut Command) -> Result<Pid> {
-    // Signals that the supervisor reads from a file are blocked. The program inherits this mask.
-    let blocked = SigSet::thread_get_mask()?;
-    SigSet::empty().thread_set_mask()?;
-    let child = command.spawn();
-    blocked.thread_set_mask()?;
-    Ok(Pid::from_raw(i32::try_from(child?.id()).map_err(Error::other)?))
-}
-
-/// Makes the standard library start this command by a fork. Before it begins, the program joins the cgroup of `procs_file`
-/// and lowers its priority by `nice`. The supervisor cannot do that for it, because it could not raise its own again.
-#[expect(unsafe_code, reason = "a child can join a cgroup before its exec only in `pre_exec`")]
-fn start_by_fork(command: &mut Command, procs_file: Option<PathBuf>, nice: u8) {
-    let join = move || {
-        rustix::process::nice(nice.into())?;
-        procs_file.as_ref().map_or(Ok(()), |file| fs::write(file, "0"))
+    let mut first = plan.activation.as_ref().map(Activation::words).unwrap_or_default();
+    first.push(&program);
+    let words: Vec<&OsStr> = first.iter().map(OsStr::new).chain(args.iter().copied()).collect();
+    let found = match first[0] {
+        path if path.contains('/') => Some(path.to_owned()),
+        name => plan.env.get("PATH").and_then(|folders| find_program_in(folders, name)),
     };
-    // SAFETY: `join` runs in the forked child before its exec. The supervisor has one thread, so no other thread can hold a lock at
-    // the fork. The closure makes plain system calls and touches no state of the parent.
-    unsafe { command.pre_exec(join) };
+    if let Some(path) = &found {
+        match process.spawn(path.as_ref(), &words) {
+            Err(error) if error.raw_os_error() == Some(libc::ENOEXEC) => {}
+            started => return started,
+        }
+    }
+    NewProcess { forks: true, ..process.clone() }.spawn(found.as_ref().map_or(words[0], OsStr::new), &words)
 }
 
 /// Puts a prepared folder in the place of the program's empty one. Returns the standard input, if that is prepared too.
@@ -232,7 +161,10 @@ pub(crate) fn write_inputs(
 }
 
 /// Returns standard input as a file in memory. The program can read any part of it, and no thread has to write to a pipe.
-fn stdin(bytes: &[u8]) -> Result<File> {
+pub(super) fn stdin(plan: &StartPlan) -> Result<File> {
+    let Some(bytes) = plan.inputs.stdin.as_ref().filter(|bytes| !bytes.is_empty()) else {
+        return File::open("/dev/null");
+    };
     let mut file = system::memory_file("stdin")?;
     file.write_all(bytes)?;
     file.rewind()?;

@@ -14,14 +14,15 @@ use system::processes::{PROC, catches_signal, stat};
 
 use super::connection::{NodeConnection, NodeMessage};
 use super::fork_server::ForkServer;
+use super::isolated;
 use super::memory::MemoryMeter;
 use super::script_memory::ScriptMemory;
-use super::{GRACE_PERIOD, isolated};
 use crate::os::cgroup_peak::CgroupPeak;
 use crate::os::reaping::{ProcessUsage, Reaped, reap};
 use crate::os::remaining::{KilledProcesses, Remaining, descendants};
 use crate::plan::control::MemoryKill;
 use crate::plan::launcher::Launch;
+use crate::plan::surroundings::GRACE_PERIOD;
 
 /// How long the success of a program that catches TERM waits for that signal to reach the supervisor too.
 const SIGNAL_WAIT: Duration = Duration::from_millis(500);

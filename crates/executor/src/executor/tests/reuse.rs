@@ -1,7 +1,8 @@
 //! Tests of supervisors that run one attempt after another.
 
 use super::*;
-use crate::plan::control::{ExitReport, StartRequest};
+use crate::plan::control::{ExitReport, start_message};
+use crate::plan::{CommandLine, StartPlan};
 use crate::runner::pool::SupervisorPool;
 
 /// Runs a script that prints the pid of its supervisor first. Returns that pid and the rest of the output.
@@ -58,8 +59,11 @@ fn a_late_request_to_end_an_attempt_does_not_end_the_next_one() {
     let records = folder.path().join("records");
     let attempts = folder.path().join("attempts");
     let pool = Arc::new(SupervisorPool::new(std::env::current_exe().unwrap(), attempts, records));
-    let script = |text: &str| StartRequest { args: vec!["-c".into(), text.into()], ..request("sh") };
-    let message = |text| crate::plan::control::start_message(&script(text), &Default::default()).unwrap();
+    let message = |text: &str| {
+        let command =
+            CommandLine { program: "sh".into(), args: vec!["-c".into(), text.into()], ..Default::default() };
+        start_message(&StartPlan { command, ..Default::default() }).unwrap()
+    };
     let exit_code = async |supervisor: &mut crate::runner::pool::Supervisor| {
         supervisor.wait_for_report().await;
         match supervisor.take_report().unwrap().exit {
@@ -84,7 +88,7 @@ fn an_unused_supervisor_ends_after_a_minute() {
     let folder = TempDir::new().unwrap();
     let fixture = Fixture::new(folder.path());
     let (pid, _) = supervisor_of(&fixture, 1, "true");
-    let pool = &fixture.executor.shared.supervisors;
+    let pool = &fixture.executor.shared.runner.supervisors;
     let now = tokio::time::Instant::now();
     assert!(pool.expire(now).0.is_empty());
     let (expired, next) = pool.expire(now + Duration::from_secs(61));
@@ -97,17 +101,4 @@ fn an_unused_supervisor_ends_after_a_minute() {
     assert!(!is_running(pid));
     assert_eq!(fs::read_dir(folder.path().join("attempts")).unwrap().count(), 0);
     assert_eq!(fs::read_dir(folder.path().join("groups")).unwrap().count(), 0);
-}
-
-fn request(program: &str) -> StartRequest {
-    StartRequest {
-        program: program.into(),
-        script: None,
-        args: Vec::new(),
-        env: BTreeMap::from([("PATH".to_owned(), std::env::var("PATH").unwrap())]),
-        stdin: None,
-        files: BTreeMap::new(),
-        memory_bytes: 0,
-        cgroup: None,
-    }
 }

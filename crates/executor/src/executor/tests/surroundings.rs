@@ -62,7 +62,7 @@ fn a_home_folder_may_contain_the_data_folder_unless_it_is_there_for_nothing_else
         ("/", "/var/lib/understudy", false),
     ] {
         assert_eq!(
-            crate::plan::command::is_real_home(Path::new(home), Path::new(data)),
+            crate::plan::account::is_real_home(Path::new(home), Path::new(data)),
             is_given,
             "{home} {data}"
         );

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::paths::Mount;
 use super::sandbox::{ENVIRONMENT_INSIDE, Inside, OWN_FOLDER, Sandbox, inherited_file, launcher};
-use crate::plan::control::StartOptions;
+use crate::plan::{StartPlan, is_shell_name};
 
 /// Without what `apptainer.conf` would add. Its `/sys` is writable, and with it the node's cgroups.
 const ALWAYS: &str =
@@ -31,8 +31,6 @@ while [ "$_ending" ] && kill -0 -1 2>/dev/null; do sleep 1; done; exit $1"#;
 pub(super) struct Apptainer {
     pub(super) program: PathBuf,
     pub(super) image: PathBuf,
-    /// The interpreter of a script's class.
-    pub(super) interpreter: Option<String>,
 }
 
 impl Apptainer {
@@ -41,7 +39,7 @@ impl Apptainer {
         &self,
         sandbox: &Sandbox,
         inside: &Inside<'_>,
-        options: &StartOptions,
+        plan: &StartPlan,
         folder: &Path,
     ) -> Result<(Command, File)> {
         let mut command = launcher(&self.program);
@@ -65,9 +63,9 @@ impl Apptainer {
             let access = if mount.is_writable { "" } else { ",ro" };
             command.arg("--mount").arg(format!("type=bind,\"src={from}\",\"dst={to}\"{access}"));
         }
-        let given = inherited_file(self.preparation(inside, options)?.as_bytes())?;
+        let given = inherited_file(self.preparation(inside, plan)?.as_bytes())?;
         let file = format!("/proc/self/fd/{}", given.as_raw_fd());
-        let run = if options.kill_grace_ms.is_some() { RUN_WITH_GRACE } else { RUN };
+        let run = if plan.limits.kill_grace.is_some() { RUN_WITH_GRACE } else { RUN };
         command.arg(&self.image).args([
             "/bin/sh",
             "-c",
@@ -78,7 +76,7 @@ impl Apptainer {
     }
 
     /// Shell commands that set the interpreter, the folder and the variables.
-    fn preparation(&self, inside: &Inside<'_>, options: &StartOptions) -> Result<String> {
+    fn preparation(&self, inside: &Inside<'_>, plan: &StartPlan) -> Result<String> {
         let mut lines = Vec::new();
         if inside.env.get("VIRTUAL_ENV") == Some(&ENVIRONMENT_INSIDE) {
             // The job's packages go before those of the image.
@@ -86,15 +84,17 @@ impl Apptainer {
                 r#"export PATH="{ENVIRONMENT_INSIDE}/bin:$PATH"; unset PYTHONHOME PYTHONPATH"#
             ));
         }
-        if let Some(name) = &self.interpreter {
-            let words = 1 + usize::from(options.interpreter_arg.is_some());
+        if plan.command.script.is_some() {
+            // The image may lack the interpreter that a first line names.
+            let name = plan.kind.interpreter();
+            let words = 1 + usize::from(plan.command.interpreter_arg.is_some());
             lines.push(format!(
                 r#"[ -z "${{1##/*}}" ] && [ -x "$1" ] || {{ shift {words}; set -- "$(command -v {name} || echo {name})" "$@"; }}"#
             ));
         }
         lines.push(format!("cd {} || exit", quoted(&inside.folder.to_string_lossy())));
         for (name, value) in &inside.env {
-            if !crate::os::login_env::is_shell_name(name) {
+            if !is_shell_name(name) {
                 let why = format!(
                     "in an image, names of variables have only letters, digits and _, unlike {name:?}"
                 );

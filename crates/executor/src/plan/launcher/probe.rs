@@ -8,7 +8,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use super::{IsolationSettings, Launchers, Sandbox, SettingError};
-use crate::plan::control::{StartOptions, StartRequest};
+use crate::plan::{CommandLine, StartPlan, Variables};
 
 /// A hidden folder may be there, but empty.
 const SCRIPT: &str = r#"for path; do
@@ -81,13 +81,10 @@ impl Launchers {
 
     fn run_probe(&self, sandbox: &Sandbox, folder: &Path) -> io::Result<()> {
         let args = self.hidden.iter().map(|path| path.to_string_lossy().into_owned()).collect();
-        let request = StartRequest {
-            program: "/bin/sh".into(),
-            script: Some(SCRIPT.into()),
-            args,
-            ..StartRequest::default()
-        };
-        let (mut command, launch) = sandbox.command(&request, &StartOptions::default(), folder)?;
+        let script = Some(SCRIPT.into());
+        let command = CommandLine { program: "/bin/sh".into(), script, args, ..CommandLine::default() };
+        let plan = StartPlan { command, ..StartPlan::default() };
+        let (mut command, launch) = sandbox.command(&plan, &Variables::new(), folder)?;
         let mut output = system::memory_file("probe")?;
         command
             .current_dir(folder)

@@ -13,13 +13,12 @@ use serde::{Deserialize, Serialize};
 use super::apptainer::{self, Apptainer};
 use super::bubblewrap::{self, Bubblewrap};
 use super::paths::{Mount, SYSTEM};
-use crate::os::search::{OWN_PROGRAM, is_program};
-use crate::plan::control::{StartOptions, StartRequest, WORK};
+use crate::os::search::{OWN_PROGRAM, is_program, search_path};
+use crate::plan::control::WORK;
+use crate::plan::{StartPlan, Variables};
 
-/// Beginning of the error of an attempt whose launcher did not get as far as the program.
-pub(crate) const NOT_LAUNCHED: &str = "its program could not be started in isolation";
 /// The variable that names a program's GPUs.
-pub(super) const GPUS: &str = crate::GpuSettings::VISIBLE_DEVICES;
+pub(super) const GPUS: &str = super::GpuSettings::VISIBLE_DEVICES;
 /// Where a program finds its folder and its script.
 pub(super) const OWN_FOLDER: &str = "/understudy/work";
 const OWN_SCRIPT: &str = "/understudy/script";
@@ -99,17 +98,7 @@ impl Sandbox {
         for mount in &mut self.shared {
             mount.is_writable = false;
         }
-        if let Tool::Apptainer(apptainer) = &mut self.tool {
-            apptainer.interpreter = None;
-        }
         Self { workdir: None, gpus: None, ..self }
-    }
-
-    /// Names the interpreter for a script whose first line names one that the image lacks.
-    pub(crate) fn set_interpreter(&mut self, name: &str) {
-        if let Tool::Apptainer(apptainer) = &mut self.tool {
-            apptainer.interpreter = Some(name.into());
-        }
     }
 
     /// Whether this program of the node is there inside.
@@ -117,6 +106,15 @@ impl Sandbox {
         self.shows(Path::new(path))
             && is_program(path)
             && fs::canonicalize(path).is_ok_and(|real| self.shows(&real))
+    }
+
+    /// Returns the first program with this name that is there inside, in `folders` or in the node's `PATH`. `None` in an image.
+    pub(crate) fn find_program(&self, name: &str, folders: &[String]) -> Option<String> {
+        let of_node = search_path();
+        let folders = folders.iter().map(String::as_str).chain(of_node.split(':'));
+        folders
+            .map(|folder| format!("{folder}/{name}"))
+            .find(|path| !self.has_image() && self.has_program(path))
     }
 
     /// Whether this path of the node is there inside, judged by its name alone.
@@ -131,21 +129,23 @@ impl Sandbox {
     }
 
     /// Returns the launcher's command for a program, without its streams. `folder` is the attempt's, and contains [`WORK`].
+    /// `added` are the supervisor's own variables.
     pub(crate) fn command(
         &self,
-        request: &StartRequest,
-        options: &StartOptions,
+        plan: &StartPlan,
+        added: &Variables,
         folder: &Path,
     ) -> Result<(Command, Launch)> {
         let identities;
-        let mut inside = self.inside(request, folder)?;
-        if request.script.as_deref().is_some_and(crate::runner::lasting::is_chunk) {
+        let mut inside = self.inside(plan, added, folder)?;
+        let line = &plan.command;
+        if plan.kind.has_items() {
             identities =
                 TEMPORARY.map(|(name, _)| identity(&folder.join(name)).unwrap_or_default()).join(" ");
             inside.env.insert(TEMPORARY_VARIABLE, &identities);
         }
-        let mut words = vec![request.program.as_str()];
-        if request.program == OWN_PROGRAM {
+        let mut words = vec![line.program.as_str()];
+        if line.program == OWN_PROGRAM {
             // A file that an update has replaced cannot be mounted, so the new one takes its place.
             let real =
                 PathBuf::from(std::env::current_exe()?.to_string_lossy().trim_end_matches(" (deleted)"));
@@ -154,18 +154,14 @@ impl Sandbox {
             inside.mounts.push(Mount { inside: NODE_PROGRAM.into(), is_writable: false, real });
             words[0] = NODE_PROGRAM;
         }
-        match &request.script {
+        match &line.script {
             // That saves a file and a mount.
-            Some(script)
-                if script == protocol::EXEC_SCRIPT && Path::new(&request.program).ends_with("sh") =>
-            {
-                words.extend(["-c", "exec \"$@\"", "sh"]);
-            }
+            Some(_) if line.is_exec => words.extend(["-c", "exec \"$@\"", "sh"]),
             Some(script) => {
                 let real = folder.join("script");
                 File::create_new(&real)?.write_all(script)?;
                 inside.mounts.push(Mount { inside: OWN_SCRIPT.into(), is_writable: false, real });
-                words.extend(options.interpreter_arg.as_deref().into_iter().chain([OWN_SCRIPT]));
+                words.extend(line.interpreter_arg.as_deref().into_iter().chain([OWN_SCRIPT]));
             }
             None => {}
         }
@@ -174,20 +170,20 @@ impl Sandbox {
                 tool.command(self, &inside).map(|(command, given, status)| (command, given, Some(status)))
             }
             Tool::Apptainer(tool) => {
-                tool.command(self, &inside, options, folder).map(|(command, given)| (command, given, None))
+                tool.command(self, &inside, plan, folder).map(|(command, given)| (command, given, None))
             }
         }?;
-        if let Some(activation) = &options.activation {
+        if let Some(activation) = &plan.activation {
             command.args(activation.words());
         }
         // By this variable, a node finds the sandboxes of a supervisor that was killed.
-        command.env("UNDERSTUDY_DIR", folder.join(WORK)).args(words).args(&request.args);
+        command.env("UNDERSTUDY_DIR", folder.join(WORK)).args(words).args(&line.args);
         Ok((command, Launch { folder: folder.into(), given, status }))
     }
 
-    fn inside<'a>(&'a self, request: &'a StartRequest, folder: &Path) -> Result<Inside<'a>> {
+    fn inside<'a>(&'a self, plan: &'a StartPlan, added: &'a Variables, folder: &Path) -> Result<Inside<'a>> {
         let mut env = BTreeMap::from([("HOME", OWN_FOLDER), ("TMPDIR", "/tmp")]);
-        for (name, value) in &request.env {
+        for (name, value) in plan.env.iter().chain(added) {
             // What follows a zero byte would be an option of the launcher.
             if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
                 return Err(Error::new(ErrorKind::InvalidInput, format!("its variable {name:?} is invalid")));

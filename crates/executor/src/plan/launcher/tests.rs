@@ -52,7 +52,7 @@ fn a_job_gets_no_start_without_the_protection_that_it_asks_for() {
     let refusal = |isolated, image: Option<&str>| {
         let mut spec = protocol::submit::defaults("sh");
         (spec.extensions.isolated, spec.extensions.image) = (isolated, image.map(String::from));
-        launchers.sandbox(&spec, std::iter::empty(), &GpuSettings::default()).err()
+        launchers.sandbox(&spec, &BTreeMap::new(), &GpuSettings::default()).err()
     };
     assert_eq!(refusal(false, None), None);
     assert_eq!(refusal(true, None), Some(Refusal::Lacks("isolation".into())));
@@ -64,11 +64,8 @@ fn a_variable_cannot_add_options_to_the_launcher() {
     let folder = tempfile::tempdir().unwrap();
     let sandbox = Launchers::new(&settings(&[], &[], "/srv/data")).plain(None, "").unwrap().unwrap();
     let is_accepted = |value: &str| {
-        let request = crate::plan::control::StartRequest {
-            env: [("A".into(), value.into())].into(),
-            ..Default::default()
-        };
-        sandbox.command(&request, &crate::plan::control::StartOptions::default(), folder.path()).is_ok()
+        let plan = crate::plan::StartPlan { env: [("A".into(), value.into())].into(), ..Default::default() };
+        sandbox.command(&plan, &BTreeMap::new(), folder.path()).is_ok()
     };
     assert!(is_accepted("--share-net") && !is_accepted("\0--share-net"));
 }
@@ -89,8 +86,7 @@ fn a_refused_workdir_names_the_missing_submitter_only_if_that_is_the_cause() {
     let names_it = |submitter: &str, workdir: &str| {
         let mut spec = protocol::submit::defaults("sh");
         (spec.submitter, spec.extensions.workdir) = (submitter.into(), Some(workdir.into()));
-        let Err(Refusal::Invalid(why)) =
-            launchers.sandbox(&spec, std::iter::empty(), &GpuSettings::default())
+        let Err(Refusal::Invalid(why)) = launchers.sandbox(&spec, &BTreeMap::new(), &GpuSettings::default())
         else {
             panic!("{workdir}")
         };

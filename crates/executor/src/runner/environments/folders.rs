@@ -23,10 +23,10 @@ use super::recipe::Key;
 use crate::plan::launcher::Sandbox;
 use crate::plan::venv::is_python;
 
-pub(crate) const CACHE: &str = "cache";
-pub(crate) const PYTHONS: &str = "pythons";
+pub(super) const CACHE: &str = "cache";
+pub(super) const PYTHONS: &str = "pythons";
 /// Where an isolated program finds [`PYTHONS`].
-pub(crate) const PYTHONS_INSIDE: &str = "/understudy/pythons";
+pub(super) const PYTHONS_INSIDE: &str = "/understudy/pythons";
 const VENV: &str = "venv";
 const MARKER: &str = "ready";
 const REMOVED_PREFIX: &str = "removed-";
@@ -38,19 +38,19 @@ const PIP: &str =
 /// The folder of an environment.
 #[derive(Debug)]
 pub(crate) struct Environment {
-    pub(crate) folder: PathBuf,
+    pub(super) folder: PathBuf,
     /// The default if the build has not come to its end.
-    pub(crate) marker: Marker,
+    pub(super) marker: Marker,
 }
 
 /// What is written when all files of an environment are durable.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Marker {
-    pub(crate) key: Key,
+pub(super) struct Marker {
+    pub(super) key: Key,
     built_at: Option<SystemTime>,
-    pub(crate) bytes: u64,
+    pub(super) bytes: u64,
     /// Such as `python3.12`.
-    pub(crate) python: String,
+    pub(super) python: String,
     /// The interpreter that the environment links to, or the image that has it.
     base: String,
     base_stamp: Stamp,
@@ -79,19 +79,19 @@ impl Stamp {
 }
 
 impl Environment {
-    pub(crate) fn is_complete(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         self.marker.built_at.is_some()
     }
 
-    pub(crate) fn has_prefix(&self, prefix: &str) -> bool {
+    pub(super) fn has_prefix(&self, prefix: &str) -> bool {
         self.folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with(prefix))
     }
 
-    pub(crate) fn venv(&self) -> PathBuf {
+    pub(super) fn venv(&self) -> PathBuf {
         self.folder.join(VENV)
     }
 
-    pub(crate) fn pythons(&self) -> PathBuf {
+    pub(super) fn pythons(&self) -> PathBuf {
         self.folder.with_file_name(PYTHONS)
     }
 
@@ -112,23 +112,23 @@ impl Environment {
         self.marker.packages_changed_at.is_some_and(|changed_at| modified(&packages) != changed_at)
     }
 
-    pub(crate) fn saved_use(&self) -> SystemTime {
+    pub(super) fn saved_use(&self) -> SystemTime {
         modified(&self.folder.join(MARKER))
     }
 
     /// Keeps the order of removal for the next run of the node.
-    pub(crate) fn save_use(&self, used_at: SystemTime) {
+    pub(super) fn save_use(&self, used_at: SystemTime) {
         let _ = File::open(self.folder.join(MARKER)).and_then(|marker| marker.set_modified(used_at));
     }
 
-    pub(crate) fn discard(&self, top: &Path) {
+    pub(super) fn discard(&self, top: &Path) {
         let _ = fs::remove_file(self.folder.join(MARKER));
         discard(top, &self.folder);
     }
 }
 
 impl Draft {
-    pub(crate) fn create(owner: &Path, prefix: &str) -> Result<Self> {
+    pub(super) fn create(owner: &Path, prefix: &str) -> Result<Self> {
         let draft = Self { folder: owner.join(format!("{prefix}{:08x}", random()? >> 32)) };
         for folder in [draft.cache(), draft.pythons(), draft.venv()] {
             DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
@@ -136,15 +136,15 @@ impl Draft {
         Ok(draft)
     }
 
-    pub(crate) fn venv(&self) -> PathBuf {
+    pub(super) fn venv(&self) -> PathBuf {
         self.folder.join(VENV)
     }
 
-    pub(crate) fn cache(&self) -> PathBuf {
+    pub(super) fn cache(&self) -> PathBuf {
         self.folder.with_file_name(CACHE)
     }
 
-    pub(crate) fn pythons(&self) -> PathBuf {
+    pub(super) fn pythons(&self) -> PathBuf {
         self.folder.with_file_name(PYTHONS)
     }
 
@@ -160,7 +160,7 @@ impl Draft {
     }
 
     /// Writes the marker. No process of the build may be left.
-    pub(crate) fn seal(&self, key: Key, sandbox: Option<&Sandbox>) -> Result<Environment> {
+    pub(super) fn seal(&self, key: Key, sandbox: Option<&Sandbox>) -> Result<Environment> {
         let base = self.base(sandbox)?;
         let python = self.python_name()?;
         add_pip(&self.venv(), &python)?;
@@ -211,7 +211,7 @@ impl Draft {
         Ok(nix::unistd::syncfs(File::open(&self.folder)?)?)
     }
 
-    pub(crate) fn remove(&self) {
+    pub(super) fn remove(&self) {
         remove(&self.venv());
         // Until the cache is durable, this folder tells the next run of the node not to trust it.
         let _ = self.sync();
@@ -221,7 +221,7 @@ impl Draft {
 
 /// Writes the commands of pip that an environment lacks. Otherwise a job would find those of the node, and
 /// change the node's Python.
-pub(crate) fn add_pip(venv: &Path, python: &str) -> Result<()> {
+pub(super) fn add_pip(venv: &Path, python: &str) -> Result<()> {
     let programs = venv.join("bin");
     // A link that an isolated build has made could lead out of its sandbox.
     if programs.is_symlink() {
@@ -253,14 +253,14 @@ fn names_in(folder: &Path) -> Vec<String> {
 }
 
 /// Others, such as `lost+found` on a disk of its own, are left alone.
-pub(crate) fn owner_names(top: &Path) -> Vec<String> {
+pub(super) fn owner_names(top: &Path) -> Vec<String> {
     let mut names = names_in(top);
     names.retain(|name| name.bytes().all(|byte| byte.is_ascii_hexdigit()));
     names
 }
 
 /// In the order in which they were built.
-pub(crate) fn read_environments(owner: &Path) -> Vec<Environment> {
+pub(super) fn read_environments(owner: &Path) -> Vec<Environment> {
     let mut found = Vec::new();
     for name in names_in(owner) {
         if name == CACHE || name == PYTHONS {
@@ -274,12 +274,12 @@ pub(crate) fn read_environments(owner: &Path) -> Vec<Environment> {
     found
 }
 
-pub(crate) fn modified(path: &Path) -> SystemTime {
+pub(super) fn modified(path: &Path) -> SystemTime {
     fs::metadata(path).and_then(|found| found.modified()).unwrap_or(SystemTime::UNIX_EPOCH)
 }
 
 /// Moves a folder aside in one step, so that nobody finds half of it. [`remove_discarded`] deletes it.
-pub(crate) fn discard(top: &Path, folder: &Path) {
+pub(super) fn discard(top: &Path, folder: &Path) {
     let aside = random().map(|number| top.join(format!("{REMOVED_PREFIX}{number:016x}")));
     // A full disk may have no room for the new name.
     if aside.and_then(|aside| fs::rename(folder, aside)).is_err() {
@@ -287,7 +287,7 @@ pub(crate) fn discard(top: &Path, folder: &Path) {
     }
 }
 
-pub(crate) fn remove_discarded(top: &Path) {
+pub(super) fn remove_discarded(top: &Path) {
     for name in names_in(top) {
         if name.starts_with(REMOVED_PREFIX) {
             remove(&top.join(name));
@@ -302,7 +302,7 @@ fn remove(folder: &Path) {
 }
 
 /// The blocks that the content of a folder occupies. Follows no links.
-pub(crate) fn tree_bytes(top: &Path) -> u64 {
+pub(super) fn tree_bytes(top: &Path) -> u64 {
     let mut bytes = 0;
     let mut folders = vec![top.to_path_buf()];
     while let Some(folder) = folders.pop() {

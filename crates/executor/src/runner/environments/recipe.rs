@@ -10,8 +10,8 @@ use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
 use super::Environments;
-use crate::plan::command::{known_python, private_env};
-use crate::runner::settings::ExecutorSettings;
+use crate::runner::Runner;
+use crate::runner::gather::private_env;
 
 /// Most values of the field `packages` whose sums are remembered.
 const MAX_SUMMARIES: usize = 16;
@@ -97,30 +97,25 @@ impl Summaries {
 
 impl Environments {
     /// `spec` has its secrets among its variables. Touches no file.
-    pub(crate) fn recipe(
-        &self,
-        settings: &ExecutorSettings,
-        spec: &JobSpec,
-        packages: &Arc<Packages>,
-    ) -> Recipe {
+    pub(crate) fn recipe(&self, runner: &Runner, spec: &JobSpec, packages: &Arc<Packages>) -> Recipe {
         let summary = self.summaries.of(packages);
         let is_wanted =
             |name: &str| (name.starts_with("UV_") || summary.names.contains(name)) && !is_reserved(name);
         let mut variables: BTreeMap<String, String> =
             private_env(spec).filter(|(name, _)| is_wanted(name)).collect();
-        let of_class = settings.classes.get(&spec.class).into_iter().flat_map(|class| &class.env);
+        let of_class = &runner.settings.class(&spec.class).env;
         for (name, value) in spec.extensions.client_env.iter().chain(&spec.env).chain(of_class) {
             if is_wanted(name) {
                 variables.insert(name.clone(), value.clone());
             }
         }
-        let isolation = &settings.isolation;
+        let isolation = &runner.settings.isolation;
         let image = &spec.extensions.image;
         let has_bubblewrap = isolation.enabled && image.is_none();
         let owner = sum(&(&spec.submitter, has_bubblewrap, image));
         // These decide which Python it links to, and whether a job finds that.
         let shared = has_bubblewrap.then_some((&isolation.read, &isolation.write));
-        let python = known_python().filter(|_| image.is_none());
+        let python = runner.account.known("python3").get().filter(|_| image.is_none());
         // An environment contains its own path, and a data folder may be moved.
         let folder = self.folder.as_os_str().as_encoded_bytes();
         Recipe {

@@ -1,6 +1,5 @@
 //! The calls of uv that build an environment: their arguments, variables and sandbox.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,11 +11,9 @@ use system::open_files;
 use super::folders::{Draft, PYTHONS_INSIDE};
 use super::message::{PASSWORD_ENDS, passwords};
 use super::recipe::{Recipe, expanded, is_reserved};
-use crate::plan::command::{ProgramLimits, ProgramSpec, base_env, node_python};
-use crate::plan::control::{StartOptions, StartRequest};
-use crate::plan::launcher::{ENVIRONMENT_INSIDE, Launchers, Sandbox, resolved};
-use crate::runner::settings::ExecutorSettings;
-use crate::runner::step_outputs::MatchedInputs;
+use crate::plan::launcher::{ENVIRONMENT_INSIDE, Sandbox, resolved};
+use crate::plan::{CommandLine, Inputs, Limits, StartPlan, Variables};
+use crate::runner::Runner;
 
 /// Longest time for the build of an environment.
 pub(crate) const BUILD_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -46,9 +43,8 @@ const QUICK_DOWNLOAD: [(&str, &str); 3] =
 const COMPILE_LIBRARY: &str =
     "import compileall, sysconfig; compileall.compile_dir(sysconfig.get_path('stdlib'), quiet=2)";
 
-type Variables = BTreeMap<String, String>;
-
 /// uv, as one build calls it.
+#[derive(Clone)]
 pub(crate) struct Uv {
     program: String,
     sandbox: Option<Sandbox>,
@@ -64,19 +60,19 @@ impl Uv {
     /// `sandbox` is that of the job. Blocks while a path of the node does not answer.
     pub(crate) fn new(
         program: String,
-        (settings, launchers): (&ExecutorSettings, &Launchers),
+        runner: &Runner,
         spec: &JobSpec,
         recipe: &Recipe,
         sandbox: Option<Sandbox>,
     ) -> Self {
         let mut sandbox = sandbox.map(Sandbox::for_build);
-        let mut env = variables_of_node(settings, sandbox.as_ref());
+        let mut env = variables_of_node(runner.account.variables(), sandbox.as_ref());
         let mut program = program;
         if let Some(sandbox) = &mut sandbox {
             sandbox.mount(resolved(Path::new(&program)), UV_INSIDE, false);
             program = UV_INSIDE.to_owned();
             for name in CERTIFICATES.into_iter().chain([CONFIG_VARIABLE]) {
-                let inside = env.remove(name).and_then(|path| launchers.lend(sandbox, &path, name));
+                let inside = env.remove(name).and_then(|path| runner.launchers.lend(sandbox, &path, name));
                 env.extend(inside.map(|inside| (name.to_owned(), inside)));
             }
         }
@@ -100,7 +96,11 @@ impl Uv {
         set(&mut env, "UV_NO_WRAP", "1");
         // Another build may compile a package that this one needs too.
         set(&mut env, "UV_LOCK_TIMEOUT", &BUILD_TIMEOUT.as_secs().to_string());
-        Self { program, node_python: node_python(sandbox.as_ref()), sandbox, env, requirements, passwords }
+        let node_python = match &sandbox {
+            Some(sandbox) => sandbox.find_program("python3", &[]),
+            None => runner.account.interpreter("python3"),
+        };
+        Self { program, node_python, sandbox, env, requirements, passwords }
     }
 
     pub(crate) fn sandbox(&self) -> Option<&Sandbox> {
@@ -112,56 +112,53 @@ impl Uv {
     }
 
     /// Creates the environment with the Python that the job prefers, if it names one.
-    pub(crate) fn create_preferred(&self, draft: &Draft, recipe: &Recipe) -> Option<ProgramSpec> {
+    pub(crate) fn create_preferred(&self, draft: &Draft, recipe: &Recipe) -> Option<StartPlan> {
         let preferred = recipe.packages.preferred_python.as_deref()?;
         let versions = match &recipe.packages.python {
             Some(required) => format!("{},{}", as_range(preferred), as_range(required)),
             None => preferred.to_owned(),
         };
-        let mut program = self.create_with(draft, Some(&versions));
-        for (name, value) in QUICK_DOWNLOAD {
-            set(&mut program.request.env, name, value);
-        }
-        Some(program)
+        let mut quick = self.clone();
+        quick.env.extend(QUICK_DOWNLOAD.map(|(name, value)| (name.into(), value.into())));
+        Some(quick.create_with(draft, Some(&versions)))
     }
 
     /// Creates the environment with a Python that the job accepts.
-    pub(crate) fn create(&self, draft: &Draft, recipe: &Recipe) -> ProgramSpec {
+    pub(crate) fn create(&self, draft: &Draft, recipe: &Recipe) -> StartPlan {
         self.create_with(draft, recipe.packages.python.as_deref().or(self.node_python.as_deref()))
     }
 
-    fn create_with(&self, draft: &Draft, python: Option<&str>) -> ProgramSpec {
+    fn create_with(&self, draft: &Draft, python: Option<&str>) -> StartPlan {
         let mut args = ["venv", "--quiet", "--no-project", "--allow-existing"].map(String::from).to_vec();
         args.extend(python.map(|python| format!("--python={python}")));
         args.push(self.venv(draft));
-        self.call(draft, args, true)
+        self.call(draft, &self.program, args, true)
     }
 
     /// Compiles the standard library of a downloaded Python, which isolated jobs could not write to.
-    pub(crate) fn compile_library(&self, draft: &Draft) -> ProgramSpec {
-        let mut program = self.call(draft, ["-I", "-c", COMPILE_LIBRARY].map(String::from).to_vec(), true);
-        program.request.program = format!("{}/bin/python", self.venv(draft));
-        program
+    pub(crate) fn compile_library(&self, draft: &Draft) -> StartPlan {
+        let args = ["-I", "-c", COMPILE_LIBRARY].map(String::from).to_vec();
+        self.call(draft, &format!("{}/bin/python", self.venv(draft)), args, true)
     }
 
     /// Installs the packages.
-    pub(crate) fn install(&self, draft: &Draft) -> ProgramSpec {
+    pub(crate) fn install(&self, draft: &Draft) -> StartPlan {
         self.install_file(draft, self.requirements.clone())
     }
 
     /// Installs the other packages, if our Python client is among them.
-    pub(crate) fn install_without_client(&self, draft: &Draft) -> Option<ProgramSpec> {
+    pub(crate) fn install_without_client(&self, draft: &Draft) -> Option<StartPlan> {
         let others: String =
             self.requirements.split_inclusive('\n').filter(|line| !is_client(line)).collect();
         (others != self.requirements).then(|| self.install_file(draft, others))
     }
 
-    fn install_file(&self, draft: &Draft, requirements: String) -> ProgramSpec {
+    fn install_file(&self, draft: &Draft, requirements: String) -> StartPlan {
         let python = format!("--python={}/bin/python", self.venv(draft));
         let args = ["pip", "install", "--quiet", &python, "-r", REQUIREMENTS_FILE].map(String::from).to_vec();
-        let mut program = self.call(draft, args, false);
-        program.request.files.insert(REQUIREMENTS_FILE.to_owned(), requirements.into());
-        program
+        let inputs =
+            Inputs { files: [(REQUIREMENTS_FILE.into(), requirements.into())].into(), ..Inputs::default() };
+        StartPlan { inputs, ..self.call(draft, &self.program, args, false) }
     }
 
     /// As the build sees it.
@@ -172,7 +169,7 @@ impl Uv {
         }
     }
 
-    fn call(&self, draft: &Draft, args: Vec<String>, may_change_pythons: bool) -> ProgramSpec {
+    fn call(&self, draft: &Draft, program: &str, args: Vec<String>, may_change_pythons: bool) -> StartPlan {
         let mut env = self.env.clone();
         let mut sandbox = self.sandbox.clone();
         if let Some(sandbox) = &mut sandbox {
@@ -185,20 +182,9 @@ impl Uv {
             set(&mut env, "UV_CACHE_DIR", &draft.cache().to_string_lossy());
             set(&mut env, "UV_PYTHON_INSTALL_DIR", &draft.pythons().to_string_lossy());
         }
-        ProgramSpec {
-            request: StartRequest { program: self.program.clone(), args, env, ..StartRequest::default() },
-            options: StartOptions {
-                open_files: open_files::limit_at_start(),
-                sandbox,
-                ..StartOptions::default()
-            },
-            limits: ProgramLimits { timeout_ms: None, quiet_ms: None },
-            outputs: Vec::new(),
-            given: Vec::new(),
-            matched_inputs: MatchedInputs::default(),
-            store: None,
-            warnings: Vec::new(),
-        }
+        let command = CommandLine { program: program.to_owned(), args, ..CommandLine::default() };
+        let limits = Limits { open_files: open_files::limit_at_start(), ..Limits::default() };
+        StartPlan { command, env, limits, sandbox, ..StartPlan::default() }
     }
 }
 
@@ -206,9 +192,8 @@ fn set(env: &mut Variables, name: &str, value: &str) {
     env.insert(name.to_owned(), value.to_owned());
 }
 
-/// What every program gets, the node's certificates, and its settings of uv.
-fn variables_of_node(settings: &ExecutorSettings, sandbox: Option<&Sandbox>) -> Variables {
-    let mut env = base_env(&settings.inherit_env);
+/// Adds the node's certificates and its settings of uv to what every program gets.
+fn variables_of_node(mut env: Variables, sandbox: Option<&Sandbox>) -> Variables {
     for (name, value) in std::env::vars_os() {
         if let (Some(name), Some(value)) = (name.to_str(), value.to_str())
             && (name.starts_with("UV_") || CERTIFICATES.contains(&name))

@@ -5,16 +5,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use file_store::FileStore;
+use protocol::Dispatch;
 use serde::{Deserialize, Serialize};
 use tokio::net::unix::pipe::Receiver;
 
-use super::{Held, ProgramTimes, StartedProgram};
-use crate::executor::resource_units::{ResourceUnits, Shares};
+use super::{ExpectedFiles, Held, PreparedFolder, ProgramTimes, Runner, RunningAttempt, StartedProgram};
 use crate::os::descriptors::Descriptor;
-use crate::output::OutputCapture;
-use crate::runner::input_files::PreparedFolder;
-use crate::runner::output_files::ExpectedFiles;
 use crate::runner::pool::{HandedSupervisor, OutputPipes};
 
 /// All of a [`StartedProgram`] but its output.
@@ -25,7 +21,8 @@ pub(crate) struct HandedProgram {
     stderr: Descriptor,
     times: ProgramTimes,
     files: ExpectedFiles,
-    units: BTreeMap<String, Shares>,
+    /// The executor fills in the thousandths that it has of each unit of each resource.
+    pub(crate) units: BTreeMap<String, BTreeMap<usize, u64>>,
     /// The supervisor may not have taken the inputs out of it yet.
     prepared: Option<PathBuf>,
 }
@@ -38,7 +35,7 @@ impl StartedProgram {
             stderr: Descriptor::new(self.pipes.stderr.into_nonblocking_fd()?),
             times: self.times,
             files: ExpectedFiles { store: None, ..self.files },
-            units: self.held.units.hand_over(),
+            units: BTreeMap::new(),
             prepared: self.held.prepared.map(PreparedFolder::keep),
         })
     }
@@ -49,26 +46,44 @@ impl HandedProgram {
     pub(crate) fn folders(&self) -> impl Iterator<Item = &Path> {
         std::iter::once(self.supervisor.folder.as_path()).chain(self.prepared.as_deref())
     }
+}
 
-    /// Takes the program over. After an error its supervisor reads end of file, and kills it.
-    pub(crate) fn adopt(
-        self,
-        capture: Option<Arc<OutputCapture>>,
-        units: &Arc<ResourceUnits>,
-        store: Option<FileStore>,
-        is_chunk: bool,
-    ) -> io::Result<StartedProgram> {
+impl Runner {
+    /// Asks these attempts to hand themselves over. Returns false, and changes nothing, while one of them stores its results.
+    pub(crate) fn begin_handover(&self, attempts: &[&Arc<RunningAttempt>]) -> bool {
+        let _all = self.storing.lock();
+        if attempts.iter().any(|running| running.is_storing()) {
+            return false;
+        }
+        // The environments of the programs will look unused.
+        self.environments.close();
+        attempts.iter().for_each(|running| running.request_handover());
+        true
+    }
+
+    /// Lets an attempt whose program has ended store its results. Returns false if a handover has begun.
+    pub(super) fn begin_storing(&self, running: &RunningAttempt) -> bool {
+        let _all = self.storing.lock();
+        running.set_storing(!running.is_handed_over());
+        running.is_storing()
+    }
+
+    /// Takes a program over. After an error its supervisor reads end of file, and kills it.
+    pub(crate) fn adopt(&self, handed: HandedProgram, job: &Dispatch) -> io::Result<Box<StartedProgram>> {
         let receiver = |pipe: Descriptor| Receiver::from_owned_fd(pipe.take()?);
-        Ok(StartedProgram {
-            supervisor: self.supervisor.adopt()?,
-            pipes: OutputPipes { stdout: receiver(self.stdout)?, stderr: receiver(self.stderr)? },
-            times: self.times,
-            files: ExpectedFiles { store, is_chunk, ..self.files },
+        let is_chunk = self.kind_of(&job.spec).has_items();
+        let packages = job.spec.extensions.packages.iter();
+        let capture = self.outputs.capture(job.attempt);
+        Ok(Box::new(StartedProgram {
+            supervisor: handed.supervisor.adopt()?,
+            pipes: OutputPipes { stdout: receiver(handed.stdout)?, stderr: receiver(handed.stderr)? },
+            times: handed.times,
+            files: ExpectedFiles { store: self.settings.files.clone(), is_chunk, ..handed.files },
             held: Held {
-                units: units.adopt(self.units),
-                prepared: self.prepared.map(PreparedFolder),
+                environments: packages.flat_map(|packages| self.environments.find_all(packages)).collect(),
+                prepared: handed.prepared.map(PreparedFolder),
                 capture: capture.ok_or_else(|| io::Error::other("its output is missing"))?,
             },
-        })
+        }))
     }
 }

@@ -3,8 +3,7 @@
 use std::time::SystemTime;
 
 use super::process::ItemExit;
-use crate::plan::control::MemoryKill;
-use crate::runner::program::memory_text;
+use crate::plan::control::{MemoryKill, memory_text};
 use crate::supervisor::docker::job::SupervisedJob;
 use crate::supervisor::docker::records::{self, END_TIMEOUT, ProgramEnd};
 

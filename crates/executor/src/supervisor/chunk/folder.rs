@@ -1,9 +1,9 @@
 //! The folder of a chunk's job. It holds the inputs and results of all items, and the folder of the item that runs.
 
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder, OpenOptions, Permissions};
-use std::io::{ErrorKind, Result, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _, symlink};
+use std::fs::{self, DirBuilder, Permissions};
+use std::io::{ErrorKind, Result};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use chunk::{EARLIER, EARLIER_OUTPUT, INPUTS, Item, ItemEnd, OVERFLOW, Plan, RESULTS, Record, item_folder};
@@ -106,13 +106,8 @@ impl ChunkFolder {
         Ok(())
     }
 
-    /// Writes the script of an item, and returns its path.
-    pub(super) fn write_script(&self, text: &[u8]) -> Result<PathBuf> {
-        let path = self.top.join(SCRIPT);
-        // Some file systems write a file to disk at once if it has been truncated.
-        let _ = fs::remove_file(&path);
-        OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?.write_all(text)?;
-        Ok(path)
+    pub(super) fn script(&self) -> PathBuf {
+        self.top.join(SCRIPT)
     }
 
     /// Adds the result files of an item that has ended to those of the job. Returns why it fails although its program has succeeded.

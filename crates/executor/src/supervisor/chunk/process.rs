@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::io::{self, PipeReader, Read as _, Result};
 use std::os::fd::AsFd as _;
-use std::os::unix::process::CommandExt as _;
-use std::process::{Command, ExitStatus, Stdio};
+use std::path::Path;
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use nix::errno::Errno;
@@ -19,7 +19,8 @@ use crate::os::reaping::{Reaped, reap};
 use crate::os::remaining::{KilledProcesses, Remaining, descendants};
 use crate::output::head_and_tail::{HeadAndTail, Output};
 use crate::output::mask::SecretMask;
-use crate::supervisor::start::spawn;
+use crate::plan::StartPlan;
+use crate::supervisor::start::{new_process, start_here, stdin};
 
 /// Most bytes read from a pipe at once.
 const PIECE_BYTES: usize = 16 << 10;
@@ -116,11 +117,17 @@ pub(super) struct ItemProcess<'a> {
 }
 
 impl<'a> ItemProcess<'a> {
-    pub(super) fn start(mut command: Command, mask: &SecretMask, signals: &'a Signals) -> Result<Self> {
+    pub(super) fn start(
+        plan: &StartPlan,
+        script: &Path,
+        mask: &SecretMask,
+        signals: &'a Signals,
+    ) -> Result<Self> {
         let (stdout, stdout_writer) = io::pipe()?;
         let (stderr, stderr_writer) = io::pipe()?;
-        command.stdin(Stdio::null()).stdout(stdout_writer).stderr(stderr_writer).process_group(0);
-        let pid = spawn(&mut command)?;
+        let input = stdin(plan)?;
+        let process = new_process(plan, [input.as_fd(), stdout_writer.as_fd(), stderr_writer.as_fd()], None);
+        let pid = start_here(plan, &process, script, || None)?;
         let stream = |pipe, head_bytes, tail_bytes| Stream {
             pipe: Some(pipe),
             mask: mask.clone(),
@@ -133,7 +140,7 @@ impl<'a> ItemProcess<'a> {
 
     /// Reads the output until all processes of the item are gone.
     pub(super) fn wait(mut self) -> Result<ItemExit> {
-        let mut has_processes = !self.reap_all();
+        let mut has_processes = true;
         // After SIGTERM all processes may use the grace period. The supervisor ends it.
         while has_processes && (self.status.is_none() || self.signals.is_stopped()) {
             self.poll(PollTimeout::NONE)?;

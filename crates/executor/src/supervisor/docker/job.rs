@@ -9,50 +9,15 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use nix::unistd::{getppid, getsid};
-use protocol::{AttemptRef, ClusterId, EXEC_SCRIPT};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use system::processes::{PROC, stat};
 
-use super::{LINK_FOLDER, NODE_DOCKER, without_links};
-use crate::plan::control::StartRequest;
+use crate::plan::docker::DockerJob;
 
 /// Name of the file in memory.
 const FILE_NAME: &str = "understudy-docker-job";
 /// Most ancestors that the link looks at.
 const MAX_ANCESTORS: usize = 4_096;
-
-/// A job that has the link. After a restart, the link of a later release reads this from a supervisor of an earlier one.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct DockerJob {
-    pub(super) cluster: ClusterId,
-    pub(super) attempt: AttemptRef,
-    /// 0 means no limit.
-    pub(super) memory_bytes: u64,
-    /// The node's `docker`, for a job whose `PATH` has none.
-    pub(super) program: PathBuf,
-    /// Has a folder of records for each supervisor.
-    pub(super) records: PathBuf,
-}
-
-impl DockerJob {
-    pub(crate) fn records_of(&self, supervisor: i32) -> PathBuf {
-        self.records.join(supervisor.to_string())
-    }
-
-    /// Puts the link first in a program's `PATH`, and in the place of the node's `docker` in a typed command.
-    pub(crate) fn add_link(&self, request: &mut StartRequest) {
-        let folder = self.records.with_file_name(LINK_FOLDER);
-        if let Some(path) = request.env.get_mut("PATH") {
-            *path = format!("{}:{}", folder.display(), without_links(path));
-        }
-        if let Some(program) = request.args.first_mut()
-            && self.program == Path::new(program)
-            && request.script.as_deref() == Some(EXEC_SCRIPT.as_bytes())
-        {
-            *program = folder.join(NODE_DOCKER).to_string_lossy().into_owned();
-        }
-    }
-}
 
 /// A job, and the supervisor that runs it.
 #[derive(Debug, Serialize)]

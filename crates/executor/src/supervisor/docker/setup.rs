@@ -9,11 +9,10 @@ use nix::unistd::{AccessFlags, access};
 use protocol::{AttemptRef, ClusterId};
 use system::processes::PROC;
 
-use super::job::DockerJob;
 use super::leftovers::{RECORDS_FOLDER, RetryThread};
 use super::{DOCKER, LINK_ARGUMENT, LINK_FOLDER, NODE_DOCKER, without_links};
 use crate::os::search::{find_program_in, search_path};
-use crate::plan::command::ProgramSpec;
+use crate::plan::docker::DockerJob;
 
 /// Settings of a node that has Docker.
 #[derive(Clone, Debug)]
@@ -71,20 +70,10 @@ impl DockerLink {
         Ok(Self { settings: settings.clone(), folder, records, _retries: retries })
     }
 
-    /// Puts the link first in the program's `PATH`. A sandbox hides both the link and the daemon's socket.
-    pub(crate) fn give_to(&self, program: &mut ProgramSpec, attempt: AttemptRef) {
-        if program.options.sandbox.is_some() {
-            return;
-        }
-        let job = DockerJob {
-            cluster: self.settings.cluster,
-            attempt,
-            memory_bytes: program.request.memory_bytes,
-            program: self.settings.program.clone(),
-            records: self.records.clone(),
-        };
-        job.add_link(&mut program.request);
-        program.options.docker = Some(job);
+    /// What the link must know of an attempt.
+    pub(crate) fn job(&self, attempt: AttemptRef, memory_bytes: u64) -> DockerJob {
+        let DockerSettings { program, cluster } = self.settings.clone();
+        DockerJob { cluster, attempt, memory_bytes, program, records: self.records.clone() }
     }
 
     /// Makes the link the real `docker`, for the jobs that continue under a release without links.

@@ -6,22 +6,21 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use protocol::JobSpec;
 use protocol::hung_folders::is_within;
-use protocol::packages::Packages;
-use protocol::{AttemptRef, JobSpec};
 use system::free_space;
 use tokio::sync::watch;
 
-use super::ExecutorShared;
 use super::builds::{Build, BuildError};
-use super::lacks::MIN_FREE_BYTES;
-use super::start::unanswered;
+use super::checks::MIN_FREE_BYTES;
+use super::environments::{Environment, Key, Recipe, Uv};
+use super::no_outcome::{InputError, NotStarted, unanswered};
+use super::running::{RunningAttempt, StopLevel};
+use super::shares::WatchedPaths;
+use super::{Assignment, Runner};
+use crate::os::shortage::DISK_SPACE;
 use crate::output::OutputCapture;
-use crate::plan::launcher::NOT_LAUNCHED;
-use crate::runner::environments::{Environment, Key, Recipe, Uv};
-use crate::runner::no_outcome::{DISK_SPACE, InputError, NotStarted};
-use crate::runner::running::{RunningAttempt, StopLevel};
-use crate::runner::shares::WatchedPaths;
+use crate::plan::launcher::Sandbox;
 
 /// How long jobs get the error of a build, before the next one tries again.
 const FAILURE_REMEMBERED: Duration = Duration::from_secs(60);
@@ -52,100 +51,74 @@ impl Drop for AwaitedBuild {
     }
 }
 
-impl ExecutorShared {
-    /// Returns the environment of a job with packages, after its build if it needs one. May be cancelled.
-    pub(super) async fn environment(
-        self: &Arc<Self>,
-        attempt: AttemptRef,
-        spec: &Arc<JobSpec>,
-        packages: &Arc<Packages>,
-        paths: &WatchedPaths,
-        capture: &OutputCapture,
-    ) -> Result<Arc<Environment>, InputError> {
-        if self.settings.classes.get(&spec.class).is_some_and(|class| !class.command.is_empty()) {
-            return Err(InputError::Invalid(format!(
-                "the class {:?} runs a command of its node's settings, which cannot have packages; use the class sh or python",
-                spec.class
-            )));
-        }
-        let recipe = self.environments.recipe(&self.settings, spec, packages);
-        if let Some(found) = self.environments.find(&recipe.key) {
-            if self.is_intact(&found, spec).await? {
-                return Ok(found);
-            }
+impl Runner {
+    /// Returns the environment for a recipe, unless it must be built.
+    pub(super) async fn find_environment(
+        &self,
+        recipe: &Recipe,
+        spec: &JobSpec,
+    ) -> Result<Option<Arc<Environment>>, InputError> {
+        let Some(found) = self.environments.find(&recipe.key) else { return Ok(None) };
+        let base = self.shares.watch(vec![found.base().to_owned()]);
+        let is_own = is_within(found.base(), &self.environments.folder().to_string_lossy());
+        // Other paths may lie on a share that hangs.
+        let is_intact = if is_own || base.are_system_programs() {
+            found.is_intact()
+        } else {
+            let found = Arc::clone(&found);
+            base.look(move || found.is_intact()).await.map_err(|why| unanswered(spec, why))?
+        };
+        if !is_intact {
             self.environments.withdraw(&found);
         }
-        // Few attempts get here, and the others need not carry the state of this.
-        let built = Box::pin(self.wait_for_build(attempt, spec, recipe, paths, capture)).await;
-        capture.show(None);
-        built
+        Ok(is_intact.then_some(found))
     }
 
-    async fn is_intact(&self, environment: &Arc<Environment>, spec: &JobSpec) -> Result<bool, InputError> {
-        let base = self.shares.watch(vec![environment.base().to_owned()]);
-        // Other paths may lie on a share that hangs.
-        if base.are_system_programs()
-            || is_within(environment.base(), &self.environments.folder().to_string_lossy())
-        {
-            return Ok(environment.is_intact());
-        }
-        let environment = Arc::clone(environment);
-        base.look(move || environment.is_intact()).await.map_err(|why| unanswered(spec, why))
-    }
-
-    async fn wait_for_build(
+    /// `sandbox` is that of the job. May be cancelled.
+    pub(super) async fn wait_for_build(
         self: &Arc<Self>,
-        attempt: AttemptRef,
-        spec: &Arc<JobSpec>,
+        job: &Assignment,
         recipe: Recipe,
+        sandbox: Option<Sandbox>,
         paths: &WatchedPaths,
         capture: &OutputCapture,
     ) -> Result<Arc<Environment>, InputError> {
-        let build = self.prepare_build(attempt, spec, recipe, paths).await?;
-        capture.show(Some((0, INSTALLING.to_owned())));
-        let result = tokio::select! {
-            result = self.join_build(build) => result,
-            folder = paths.hung() => Err(BuildError::Lacks(NotStarted::hung(spec, folder))),
-        };
-        match result {
-            Ok(environment) => Ok(environment),
-            Err(BuildError::Lacks(what)) => Err(InputError::Lacks(what)),
-            Err(BuildError::FullDisk) => Err(InputError::Lacks(NotStarted::Lacks(DISK_SPACE.to_owned()))),
-            Err(BuildError::Failed(message)) => {
-                if let Some(whole) = &message.whole {
-                    capture.append(whole.as_bytes(), true).await;
-                    capture.end().await;
-                }
-                Err(InputError::Invalid(message.error))
-            }
-        }
-    }
-
-    /// Fails if the job could not run here anyway.
-    async fn prepare_build(
-        self: &Arc<Self>,
-        attempt: AttemptRef,
-        spec: &Arc<JobSpec>,
-        recipe: Recipe,
-        paths: &WatchedPaths,
-    ) -> Result<Build, InputError> {
-        let sandbox = self.plan_apart(attempt, spec, Vec::new(), paths).await?.options.sandbox;
         let folder = self.environments.folder();
         if sandbox.is_none() && folder.to_str().is_none_or(|name| name.contains(':')) {
             let error =
                 format!("its node cannot install packages: {} cannot be a part of PATH", folder.display());
             return Err(InputError::Invalid(error));
         }
-        let executor = Arc::clone(self);
-        let own_spec = Arc::clone(spec);
+        let (runner, own_job) = (Arc::clone(self), job.clone());
         let prepare = move || {
-            let program = (executor.settings.environments.find_uv)()?;
-            let uv = Uv::new(program, (&executor.settings, &executor.launchers), &own_spec, &recipe, sandbox);
-            Some(Build { attempt, recipe, uv })
+            let program = (runner.settings.environments.find_uv)()?;
+            let uv = Uv::new(program, &runner, &own_job.spec, &recipe, sandbox);
+            Some(Build { attempt: own_job.attempt, recipe, uv })
         };
-        let build = paths.look(prepare).await.map_err(|why| unanswered(spec, why))?;
+        let build = paths.look(prepare).await.map_err(|why| unanswered(&job.spec, why))?;
         // The offer of the node will say so in a moment.
-        build.ok_or_else(|| InputError::Lacks(NotStarted::Protection("the program uv".to_owned())))
+        let build =
+            build.ok_or_else(|| InputError::Lacks(NotStarted::Protection("the program uv".into())))?;
+        capture.show(Some((0, INSTALLING.to_owned())));
+        let result = tokio::select! {
+            result = self.join_build(build) => result,
+            folder = paths.hung() => Err(BuildError::Lacks(NotStarted::hung(&job.spec, folder))),
+        };
+        capture.show(None);
+        let (error, printed) = match result {
+            Ok(environment) => return Ok(environment),
+            Err(BuildError::Lacks(what)) => (InputError::Lacks(what), None),
+            Err(BuildError::FullDisk) => (InputError::Lacks(NotStarted::Lacks(DISK_SPACE.to_owned())), None),
+            Err(BuildError::Failed(message)) => (InputError::Invalid(message.error), message.whole),
+            Err(BuildError::NotLaunched { error, printed }) => {
+                (InputError::NotLaunched(error), Some(printed))
+            }
+        };
+        if let Some(printed) = printed {
+            capture.append(printed.as_bytes(), true).await;
+            capture.end().await;
+        }
+        Err(error)
     }
 
     /// Waits for the build with the same key, and starts `build` if there is none.
@@ -184,22 +157,21 @@ impl ExecutorShared {
         let running = Arc::new(RunningAttempt::new());
         let (sender, result) = watch::channel(None);
         let awaited = Arc::new(AwaitedBuild { running: Arc::clone(&running), result });
-        let executor = Arc::clone(self);
+        let runner = Arc::clone(self);
         let counted = self.count_build();
-        self.handle.spawn(async move {
+        tokio::spawn(async move {
             let key = build.recipe.key;
-            let result = executor.build(Arc::new(build), &running, counted).await;
+            let result = runner.build(Arc::new(build), &running, counted).await;
             let is_remembered = match &result {
                 // With the room of other environments, the next attempt may succeed.
-                Err(BuildError::FullDisk) => executor.environments.remove_unused().await == 0,
-                // The attempt finds out whether the node is to blame.
-                Err(BuildError::Failed(message)) => !message.error.starts_with(NOT_LAUNCHED),
-                Ok(_) | Err(BuildError::Lacks(_)) => false,
+                Err(BuildError::FullDisk) => runner.environments.remove_unused().await == 0,
+                Err(BuildError::Failed(_)) => true,
+                Ok(_) | Err(BuildError::Lacks(_) | BuildError::NotLaunched { .. }) => false,
             };
-            let free_bytes = executor.free_bytes();
+            let free_bytes = runner.free_bytes();
             // After a stop, another build may have this key.
             if !running.is_stopped() {
-                let mut builds = executor.builds.lock();
+                let mut builds = runner.builds.lock();
                 builds.remove(&key);
                 if let Some(error) = result.as_ref().err().filter(|_| is_remembered).cloned() {
                     builds.insert(key, BuildState::Failed { error, at: Instant::now(), free_bytes });
@@ -208,7 +180,7 @@ impl ExecutorShared {
             // Nobody may wait any more.
             let _ = sender.send(Some(result));
             drop(sender);
-            executor.environments.keep_limit().await;
+            runner.environments.keep_limit().await;
         });
         awaited
     }
@@ -227,11 +199,11 @@ fn remembered(error: &BuildError) -> BuildError {
     error
 }
 
-/// Removes the environments that were in use when the limit was exceeded, and what earlier runs have left, until the executor stops.
-pub(super) async fn keep_limit(executor: Weak<ExecutorShared>) {
-    while let Some(executor) = executor.upgrade().filter(|executor| !executor.has_stopped()) {
-        executor.environments.keep_limit().await;
-        drop(executor);
+/// Removes the environments that were in use when the limit was exceeded, and what earlier runs have left, until the runner stops.
+pub(super) async fn keep_limit(runner: Weak<Runner>) {
+    while let Some(runner) = runner.upgrade().filter(|runner| !runner.supervisors.is_closed()) {
+        runner.environments.keep_limit().await;
+        drop(runner);
         tokio::time::sleep(LIMIT_INTERVAL).await;
     }
 }

@@ -7,7 +7,7 @@ use protocol::closed_folders::ClosedFolder;
 use protocol::hung_folders::{is_within, variable};
 use protocol::{AttemptEnd, FailureReason, JobSpec, Outcome};
 
-use super::ExecutorShared;
+use super::Runner;
 use crate::os::folder_access::{closed_folder, unwritable_folder, unwritable_home};
 use crate::runner::shares::WatchedPaths;
 
@@ -15,9 +15,9 @@ use crate::runner::shares::WatchedPaths;
 const DENIED: &str = "permission denied";
 const HOME_ADVICE: &str = "which is the job's HOME; if the job writes there, give it another one, as with `export HOME=$PWD` in its script";
 
-impl ExecutorShared {
+impl Runner {
     /// Those of these lacking folders that the account may not enter.
-    pub(super) async fn closed_among(&self, folders: &[String]) -> BTreeMap<String, ClosedFolder> {
+    pub(crate) async fn closed_among(&self, folders: &[String]) -> BTreeMap<String, ClosedFolder> {
         let mut closed = BTreeMap::new();
         for folder in folders {
             let path = folder.clone();

@@ -1,6 +1,5 @@
 //! Builds one environment. Each call of uv runs under a supervisor, as the program of a job does, so that it ends with the node.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,15 +7,15 @@ use std::time::{Duration, Instant};
 use protocol::{AttemptEnd, AttemptRef, FailureReason};
 use tokio::task::spawn_blocking;
 
-use super::ExecutorShared;
+use super::Runner;
+use super::environments::{BUILD_TIMEOUT, Draft, Environment, Recipe, Uv, UvMessage};
+use super::no_outcome::{NoOutcome, NotStarted};
+use super::program::{Ended, Held, Prepared, ProgramLimits};
+use super::running::{RunningAttempt, StopLevel};
+use crate::os::shortage::{DISK_SPACE, has_room, lacking};
 use crate::output::OutputCapture;
-use crate::plan::command::ProgramSpec;
-use crate::plan::launcher::{NOT_LAUNCHED, Sandbox};
-use crate::runner::environments::{BUILD_TIMEOUT, Draft, Environment, Recipe, Uv, UvMessage};
-use crate::runner::input_files::has_room;
-use crate::runner::no_outcome::{DISK_SPACE, NoOutcome, NotStarted, lacking};
-use crate::runner::program::{self, Held};
-use crate::runner::running::{RunningAttempt, StopLevel};
+use crate::plan::StartPlan;
+use crate::plan::launcher::Sandbox;
 
 /// Time between two looks at the free disk space while uv runs.
 const ROOM_INTERVAL: Duration = Duration::from_millis(100);
@@ -36,6 +35,11 @@ pub(super) struct Build {
 pub(super) enum BuildError {
     /// The jobs fail.
     Failed(UvMessage),
+    /// The attempt finds out whether the node is to blame.
+    NotLaunched {
+        error: String,
+        printed: String,
+    },
     FullDisk,
     Lacks(NotStarted),
 }
@@ -57,19 +61,24 @@ impl From<io::Error> for BuildError {
 }
 
 /// While it lives, a stop and a handover wait for the processes of a build.
-pub(super) struct CountedBuild(Arc<ExecutorShared>);
+pub(super) struct CountedBuild(Arc<Runner>);
 
 impl Drop for CountedBuild {
     fn drop(&mut self) {
-        self.0.state.lock().running_builds -= 1;
-        self.0.attempt_ended.notify_all();
+        *self.0.running_builds.lock() -= 1;
+        self.0.build_ended.notify_all();
     }
 }
 
-impl ExecutorShared {
+impl Runner {
     pub(super) fn count_build(self: &Arc<Self>) -> CountedBuild {
-        self.state.lock().running_builds += 1;
+        *self.running_builds.lock() += 1;
         CountedBuild(Arc::clone(self))
+    }
+
+    /// Blocks until no build has processes.
+    pub(crate) fn wait_for_builds(&self, deadline: Instant) {
+        self.build_ended.wait_while_until(&mut self.running_builds.lock(), |count| *count > 0, deadline);
     }
 
     /// After an error, nothing is left of the environment.
@@ -146,12 +155,7 @@ impl ExecutorShared {
     }
 
     /// Runs one program of a build. Ends it before the disk is so full that the node cannot write its own data.
-    async fn call(
-        &self,
-        mut program: ProgramSpec,
-        uv: &Uv,
-        running: &RunningAttempt,
-    ) -> Result<(), BuildError> {
+    async fn call(&self, plan: StartPlan, uv: &Uv, running: &RunningAttempt) -> Result<(), BuildError> {
         let has_room = || has_room(self.environments.folder(), 0);
         if !has_room() {
             return Err(BuildError::FullDisk);
@@ -160,12 +164,12 @@ impl ExecutorShared {
             return Err(BuildError::other("the build was stopped"));
         }
         let left = BUILD_TIMEOUT.saturating_sub(running.began.elapsed());
-        program.limits.timeout_ms = u64::try_from(left.as_millis()).ok();
+        let limits = ProgramLimits { timeout_ms: u64::try_from(left.as_millis()).ok(), quiet_ms: None };
         let capture = Arc::new(OutputCapture::new(None));
         capture.mask(uv.passwords());
-        let held = Held { units: self.units.take(&BTreeMap::new()).await, prepared: None, capture };
-        let mut run =
-            std::pin::pin!(program::run(&self.supervisors, &self.shares, program, running, held, || true));
+        let held = Held { capture, prepared: None, environments: Vec::new() };
+        let prepared = Prepared { plan, limits, files: Default::default(), held };
+        let mut run = std::pin::pin!(self.run_program(Box::new(prepared), running));
         let mut least_free_bytes = u64::MAX;
         let ended = loop {
             least_free_bytes = least_free_bytes.min(self.free_bytes());
@@ -178,8 +182,8 @@ impl ExecutorShared {
                 return Err(BuildError::FullDisk);
             }
         };
-        let outcome = match ended {
-            Ok(outcome) => outcome,
+        let Ended { outcome, launcher_failed } = match ended {
+            Ok(ended) => ended,
             Err(NoOutcome::NotStarted(what)) => return Err(BuildError::Lacks(what)),
             Err(_) => {
                 return Err(BuildError::other("uv was killed, perhaps because the node had no memory left"));
@@ -193,7 +197,7 @@ impl ExecutorShared {
                 let limit = text::exact_duration(BUILD_TIMEOUT.as_secs() * 1_000);
                 UvMessage::new(&format!("uv has not finished within {limit}"), true)
             }
-            _ if error.starts_with(NOT_LAUNCHED) => UvMessage { error, whole: Some(printed.into_owned()) },
+            _ if launcher_failed => return Err(BuildError::NotLaunched { error, printed: printed.into() }),
             _ if printed.trim().is_empty() => UvMessage::new(&format!("uv: {error}"), true),
             _ => UvMessage::new(&printed, uv.sandbox().is_none_or(Sandbox::has_network)),
         };
