@@ -138,6 +138,29 @@ fn the_ledger_imports_nothing_of_the_leader() {
 }
 
 #[test]
+fn no_layer_of_the_executor_imports_one_above_it() {
+    const LAYERS: [&str; 7] = ["lib", "executor", "runner", "supervisor", "plan", "output", "os"];
+    let top = folder("executor").join("src");
+    let mut faults = Vec::new();
+    for file in package_files("executor") {
+        let module = file.strip_prefix(&top).unwrap().with_extension("");
+        if module.iter().any(|name| name == "tests") {
+            continue;
+        }
+        let own = LAYERS.iter().position(|layer| module.starts_with(layer)).expect("a file in no layer");
+        let to_root = "super::".repeat(module.iter().count());
+        let code = source::code_without_tests(&read(&file)).replace(&to_root, "crate::");
+        // The crate's root exports names of all layers, so a path must name its layer.
+        for path in code.split("crate::").skip(1) {
+            if !LAYERS[own..].iter().any(|layer| path.starts_with(&format!("{layer}::"))) {
+                faults.push(format!("{}: crate::{}", shown(&file), path.lines().next().unwrap()));
+            }
+        }
+    }
+    none_of(faults);
+}
+
+#[test]
 fn every_package_has_the_lints_of_the_workspace() {
     let faults = ARROWS.iter().map(|(package, _)| folder(package).join("Cargo.toml"));
     let faults = faults.filter(|f| !read(f).contains("[lints]\nworkspace = true"));
