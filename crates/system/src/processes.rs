@@ -26,6 +26,8 @@ pub struct ProcStat {
     pub own_ticks: u64,
     /// Processor time of its reaped descendants, in ticks of 10 ms.
     pub ended_children_ticks: u64,
+    /// Number of threads.
+    pub threads: u64,
     /// Start time in ticks of 10 ms since the machine started. Together with the pid, it identifies the process.
     pub start_ticks: u64,
 }
@@ -49,6 +51,7 @@ fn parse(line: &str) -> Option<ProcStat> {
         session: id(3)?,
         own_ticks: number(11)?.saturating_add(number(12)?),
         ended_children_ticks: number(13)?.saturating_add(number(14)?),
+        threads: number(17)?,
         start_ticks: number(19)?,
     })
 }

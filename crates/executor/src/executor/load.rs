@@ -33,6 +33,9 @@ use crate::os::node_cgroup::NodeCgroup;
 
 /// Shortest time between two measurements of processor time. An earlier call returns the last value.
 const LEAST_INTERVAL: Duration = Duration::from_millis(20);
+/// Finding the node's descendants takes a file for each of their threads, so each adds this much to the pause between two searches.
+const THREAD_PAUSE_MS: u64 = 4;
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// Calls in a row with falling processor time before the lower value is accepted. A process that is reaped between two reads is
 /// missing from only one sum. A process that left the tree stays missing.
 const MAX_DIPS: u32 = 8;
@@ -49,8 +52,20 @@ pub struct LoadMeter {
     system: Option<System>,
     data: PathBuf,
     last_sample: Option<CpuSample>,
+    last_own: Option<OwnUse>,
     dips: u32,
     smoothed_milli: u32,
+}
+
+/// What the node and its descendants use.
+#[derive(Clone, Copy, Debug)]
+struct OwnUse {
+    at: Instant,
+    pause: Duration,
+    /// With that of ended processes.
+    used_us: u64,
+    /// Without what they map from files.
+    memory_bytes: u64,
 }
 
 /// Processor time used up to a moment, from one source.
@@ -75,6 +90,7 @@ impl LoadMeter {
             system: System::new().ok(),
             data: data.to_path_buf(),
             last_sample: None,
+            last_own: None,
             dips: 0,
             smoothed_milli: 0,
         }
@@ -89,26 +105,30 @@ impl LoadMeter {
     /// Returns the current load. Processor use is the average since the last call, slightly smoothed, and 0 at the
     /// first call. Takes less than a millisecond.
     pub fn load(&mut self) -> Load {
+        let now = Instant::now();
         let host = self.memory_bytes();
         let (mut memory_used_bytes, mut memory_total_bytes) =
             self.cgroup.memory_bytes(host.1).unwrap_or(host);
         if let Some(allocated) = self.allocation.memory_bytes.filter(|bytes| *bytes < memory_total_bytes) {
             memory_total_bytes = allocated;
-            memory_used_bytes = self.own_memory_bytes().min(allocated);
+            memory_used_bytes = self.own_use(now).memory_bytes.min(allocated);
         } else if self.allocation.is_shared && memory_used_bytes < memory_total_bytes / 100 * FULL_PERCENT {
             // The sum has shared pages once for each forked process.
-            memory_used_bytes = self.own_memory_bytes().min(memory_used_bytes);
+            memory_used_bytes = self.own_use(now).memory_bytes.min(memory_used_bytes);
         }
         let cores_milli = self.cores_milli;
-        let (used, mut cpu_total_milli) = match self.cgroup.cpu(cores_milli) {
-            Some(cpu) => ((cpu.used_us, Some(cpu.file)), cpu.quota_milli),
-            None => ((self.used_us(), None), cores_milli),
+        let (at, used_us, source, mut cpu_total_milli) = match self.cgroup.cpu(cores_milli) {
+            Some(cpu) => (now, cpu.used_us, Some(cpu.file), cpu.quota_milli),
+            None => {
+                let own = self.own_use(now);
+                (own.at, own.used_us, None, cores_milli)
+            }
         };
         if let Some(cores) = self.allocation.cores {
             cpu_total_milli = cpu_total_milli.min(cores.saturating_mul(1_000));
         }
         // A quota holds only on average, so the use may exceed it for a moment. It cannot exceed the number of cores.
-        self.measure(Instant::now(), used.0, used.1, cores_milli);
+        self.measure(at, used_us, source, cores_milli);
         let disk = system::free_space(&self.data);
         Load {
             cpu_used_milli: self.smoothed_milli,
@@ -140,7 +160,8 @@ impl LoadMeter {
         let elapsed_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX).max(1);
         let milli =
             u32::try_from(spent_us.saturating_mul(1_000) / elapsed_us).unwrap_or(u32::MAX).min(max_milli);
-        self.smoothed_milli = self.smoothed_milli.midpoint(milli);
+        // The average of a whole second is smooth enough.
+        self.smoothed_milli = if elapsed.as_secs() > 0 { milli } else { self.smoothed_milli.midpoint(milli) };
         self.last_sample = Some(CpuSample { used_us: kept_us, ..new });
     }
 }
@@ -176,35 +197,27 @@ impl LoadMeter {
         (total.saturating_sub(system.available_memory()), total)
     }
 
-    /// Returns this process and its descendants, parents first.
-    fn own_processes(&self) -> Vec<i32> {
+    /// Measures this process and its descendants, or returns the last measurement during its pause. The time of a reaped process moves
+    /// to its parent's sum. Parents are read first, so a move during the reads may be missed once but never counts twice.
+    fn own_use(&mut self, now: Instant) -> OwnUse {
+        if let Some(last) = self.last_own.filter(|last| now <= last.at + last.pause) {
+            return last;
+        }
         let own_pid = getpid().as_raw();
         let is_alone = self.proc == Path::new(PROC) && has_no_children();
-        if is_alone { vec![own_pid] } else { tree(&self.proc, own_pid, PROCESSES) }
-    }
-
-    /// Returns the processor time of this process and all its descendants, including ended ones. The time of a reaped process
-    /// moves to its parent's sum. Parents are read first, so a move during the reads may be missed once but never counts twice.
-    fn used_us(&self) -> u64 {
-        let processes = self.own_processes();
-        let ticks = processes.iter().filter_map(|pid| {
-            let stat = stat(&self.proc, *pid)?;
-            Some(stat.own_ticks + stat.ended_children_ticks)
-        });
-        ticks.sum::<u64>().saturating_mul(TICK_US)
-    }
-
-    /// Returns the memory of this process and all its descendants, without what they map from files.
-    fn own_memory_bytes(&self) -> u64 {
-        let mut bytes = 0;
-        for pid in self.own_processes() {
-            // A process may end meanwhile.
-            let Ok(status) = fs::read_to_string(self.proc.join(pid.to_string()).join("status")) else {
-                continue;
-            };
-            bytes += kib_field(&status, "RssAnon:").unwrap_or(0);
+        let (mut ticks, mut threads, mut memory_bytes) = (0, 0, 0);
+        for pid in if is_alone { vec![own_pid] } else { tree(&self.proc, own_pid, PROCESSES) } {
+            if let Some(stat) = stat(&self.proc, pid) {
+                ticks += stat.own_ticks + stat.ended_children_ticks;
+                threads += stat.threads;
+            }
+            if self.allocation.is_shared || self.allocation.memory_bytes.is_some() {
+                let status = fs::read_to_string(self.proc.join(format!("{pid}/status"))).unwrap_or_default();
+                memory_bytes += kib_field(&status, "RssAnon:").unwrap_or(0);
+            }
         }
-        bytes
+        let pause = Duration::from_millis(threads * THREAD_PAUSE_MS).min(LONGEST_PAUSE);
+        *self.last_own.insert(OwnUse { at: now, pause, used_us: ticks * TICK_US, memory_bytes })
     }
 
     /// Returns the share of the last ten seconds in which a task waited for `what` (`cpu`,

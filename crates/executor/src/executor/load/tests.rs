@@ -202,3 +202,15 @@ fn a_node_on_a_shared_machine_counts_its_own_memory_until_the_machine_is_full() 
         assert_eq!((load.memory_used_bytes, load.memory_total_bytes), (expected, 100_000_000));
     }
 }
+
+#[test]
+fn many_threads_are_searched_less_often() {
+    let file = format!("proc/{}/stat", std::process::id());
+    for (threads, expected) in [(40, 40), (512, 5), (100_000, 5)] {
+        let root = root(&[(&file, &format!("1 (a) S 1 1 1 0 -1 0 0 0 0 0 0 0 0 0 20 0 {threads} 0 77 0 0"))]);
+        let mut meter = LoadMeter::new(root.path(), root.path());
+        let began = Instant::now();
+        let reports = (0..40).map(|number| began + Duration::from_millis(250 * number));
+        assert_eq!(reports.filter(|now| meter.own_use(*now).at == *now).count(), expected);
+    }
+}
