@@ -1,24 +1,32 @@
-//! Starts the process of a job or an item, in the current folder. The caller must have only one thread.
+//! Starts the process of a job or an item, in the current folder. The caller must have only one thread, and no signal handlers.
 
 use std::collections::BTreeMap;
 use std::ffi::{CString, OsStr};
 use std::io::Result;
-use std::os::fd::{AsRawFd as _, BorrowedFd};
+use std::os::fd::BorrowedFd;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
+use std::ptr::null;
 
-use nix::spawn::{PosixSpawnAttr, PosixSpawnFileActions, PosixSpawnFlags, posix_spawn};
-use nix::sys::signal::{SigSet, Signal};
-use nix::unistd::Pid;
+use nix::errno::Errno;
+use nix::libc;
+use nix::sched::{CloneFlags, clone};
+use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
+use nix::sys::wait::waitpid;
+use nix::unistd::{Pid, dup2_stderr, dup2_stdin, dup2_stdout, setpgid};
 
 use super::attempt_cgroup::AttemptCgroup;
+
+/// For the child until its exec.
+const STACK_BYTES: usize = 32 << 10;
+const NOT_EXECUTED: isize = 127;
 
 /// A process to start. It inherits its other limits from the caller.
 #[derive(Clone)]
 pub(crate) struct NewProcess<'a> {
     pub(crate) env: BTreeMap<&'a OsStr, &'a OsStr>,
-    /// Standard input, output and error.
+    /// Standard input, output and error. Their numbers must be above 2.
     pub(crate) streams: [BorrowedFd<'a>; 3],
     /// 0 gives it a process group of its own.
     pub(crate) group: i32,
@@ -32,30 +40,49 @@ pub(crate) struct NewProcess<'a> {
 
 impl NewProcess<'_> {
     /// `words` begin with the program's name. The signals that the caller has blocked reach the program.
+    #[expect(
+        unsafe_code,
+        reason = "`posix_spawn` makes 128 system calls to reset handlers that the caller does not have"
+    )]
     pub(crate) fn spawn(&self, path: &OsStr, words: &[&OsStr]) -> Result<Pid> {
         if self.forks {
             return self.fork(path, words);
         }
-        let mut args = Vec::new();
+        let path = CString::new(path.as_bytes())?;
+        let mut texts = Vec::new();
         for word in words {
-            args.push(CString::new(word.as_bytes())?);
+            texts.push(CString::new(word.as_bytes())?);
         }
-        let mut env = Vec::new();
         for (name, value) in &self.env {
-            env.push(CString::new([name.as_bytes(), value.as_bytes()].join(&b'='))?);
+            texts.push(CString::new([name.as_bytes(), value.as_bytes()].join(&b'='))?);
         }
-        let mut actions = PosixSpawnFileActions::init()?;
-        for (stream, number) in self.streams.iter().zip(0..) {
-            actions.add_dup2(stream.as_raw_fd(), number)?;
-        }
-        let mut attributes = PosixSpawnAttr::init()?;
-        attributes.set_pgroup(Pid::from_raw(self.group))?;
-        attributes.set_sigmask(&SigSet::empty())?;
-        // Rust programs ignore this signal.
-        attributes.set_sigdefault(&Signal::SIGPIPE.into())?;
-        let signals = PosixSpawnFlags::POSIX_SPAWN_SETSIGMASK | PosixSpawnFlags::POSIX_SPAWN_SETSIGDEF;
-        attributes.set_flags(signals | PosixSpawnFlags::POSIX_SPAWN_SETPGROUP)?;
-        Ok(posix_spawn(path, &actions, &attributes, &args, &env)?)
+        // The arguments and the variables each end with a null pointer.
+        let mut pointers: Vec<_> = texts.iter().map(|text| text.as_ptr()).chain([null()]).collect();
+        pointers.insert(words.len(), null());
+        let (args, env) = pointers.split_at(words.len() + 1);
+        let execute = || {
+            dup2_stdin(self.streams[0])?;
+            dup2_stdout(self.streams[1])?;
+            dup2_stderr(self.streams[2])?;
+            setpgid(Pid::from_raw(0), Pid::from_raw(self.group))?;
+            SigSet::empty().thread_set_mask()?;
+            // SAFETY: this installs no handler. Rust programs ignore the signal, and the program must not.
+            unsafe { signal(Signal::SIGPIPE, SigHandler::SigDfl) }?;
+            // SAFETY: both lists point into `texts`, and end with a null pointer.
+            Errno::result(unsafe { libc::execve(path.as_ptr(), args.as_ptr(), env.as_ptr()) })
+        };
+        let mut failure = None;
+        let child = Box::new(|| {
+            failure = execute().err();
+            NOT_EXECUTED
+        });
+        let flags = CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK;
+        // SAFETY: the only thread is suspended until the child has executed or ended, so all that the child borrows stays valid. It
+        // makes only system calls, and the caller has no handler that a signal could run in it.
+        let pid = unsafe { clone(child, &mut [0; STACK_BYTES], flags, Some(libc::SIGCHLD)) }?;
+        let Some(error) = failure else { return Ok(pid) };
+        waitpid(pid, None)?;
+        Err(error.into())
     }
 
     #[expect(unsafe_code, reason = "a child can join a cgroup before its exec only in `pre_exec`")]
