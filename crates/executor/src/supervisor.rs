@@ -172,7 +172,8 @@ impl Supervisor {
                 return Ok(AttemptReport { exit, is_folder_clean, is_reusable: is_small, killed: None });
             }
         };
-        drop(start);
+        // The pipes stay open until the report, so that the node wakes up once for their ends and for that.
+        drop(start.plan);
         let measured_bytes = if cgroup.is_some() { 0 } else { limit_bytes };
         let meter = MemoryMeter::new(measured_bytes, Instant::now());
         let mut program =

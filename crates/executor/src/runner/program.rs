@@ -38,6 +38,8 @@ const PIPE_TIMEOUT: Duration = Duration::from_secs(1);
 const SUSPENDED_AFTER: Duration = Duration::from_millis(200);
 /// Most bytes read from a pipe at once.
 const PIECE_BYTES: usize = 64 << 10;
+/// The same until a read has brought so many. Most programs print little.
+const FIRST_PIECE_BYTES: usize = 4 << 10;
 
 /// What an attempt keeps until its program has ended.
 pub(super) struct Held {
@@ -254,7 +256,7 @@ async fn read_pipe(
     running: &RunningAttempt,
     is_stderr: bool,
 ) {
-    let mut piece = Vec::with_capacity(PIECE_BYTES);
+    let mut piece = Vec::with_capacity(FIRST_PIECE_BYTES);
     let mut handover = std::pin::pin!(running.handover());
     loop {
         tokio::select! {
@@ -263,7 +265,9 @@ async fn read_pipe(
             read = pipe.read_buf(&mut piece) => if !read.is_ok_and(|read| read > 0) { return },
         }
         capture.append(&piece, is_stderr).await;
+        let was_full = piece.len() == piece.capacity();
         piece.clear();
+        piece.reserve(if was_full { PIECE_BYTES } else { 0 });
     }
 }
 

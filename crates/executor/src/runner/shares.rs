@@ -158,9 +158,10 @@ impl WatchedPaths {
         hung.iter().find(|folder| self.paths.iter().any(|path| is_within(path, folder))).cloned()
     }
 
-    /// Whether there are paths, and all lie in [`SYSTEM_PROGRAMS`].
+    /// Whether there are paths, and all lie directly in [`SYSTEM_PROGRAMS`].
     pub(crate) fn are_system_programs(&self) -> bool {
-        let is_of_system = |path: &String| SYSTEM_PROGRAMS.iter().any(|folder| is_within(path, folder));
+        let is_of_system =
+            |path: &String| SYSTEM_PROGRAMS.contains(&path.rsplit_once('/').unwrap_or_default().0);
         !self.paths.is_empty() && self.paths.iter().all(is_of_system)
     }
 

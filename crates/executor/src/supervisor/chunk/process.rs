@@ -1,7 +1,7 @@
 //! The processes of one item. None of them lives when the next item starts.
 
 use std::cell::Cell;
-use std::io::{self, PipeReader, Read as _, Result};
+use std::io::{self, PipeReader, PipeWriter, Read as _, Result};
 use std::os::fd::AsFd as _;
 use std::path::Path;
 use std::process::ExitStatus;
@@ -75,20 +75,23 @@ impl Signals {
 
 /// One stream of an item, kept as a node keeps that of a job.
 struct Stream {
-    /// `None` after its end.
-    pipe: Option<PipeReader>,
+    pipe: PipeReader,
+    /// Keeps the end of the stream from waking the runner.
+    writer: PipeWriter,
     mask: SecretMask,
     kept: HeadAndTail,
 }
 
 impl Stream {
+    fn new(mask: &SecretMask, head_bytes: usize, tail_bytes: usize) -> Result<Self> {
+        let (pipe, writer) = io::pipe()?;
+        Ok(Self { pipe, writer, mask: mask.clone(), kept: HeadAndTail::new(head_bytes, tail_bytes, false) })
+    }
+
     fn read(&mut self) -> Result<()> {
-        let Some(pipe) = &mut self.pipe else { return Ok(()) };
         let mut piece = [0; PIECE_BYTES];
-        match pipe.read(&mut piece)? {
-            0 => self.pipe = None,
-            bytes => _ = self.kept.push(&self.mask.push(&piece[..bytes])),
-        }
+        let bytes = self.pipe.read(&mut piece)?;
+        self.kept.push(&self.mask.push(&piece[..bytes]));
         Ok(())
     }
 
@@ -123,19 +126,12 @@ impl<'a> ItemProcess<'a> {
         mask: &SecretMask,
         signals: &'a Signals,
     ) -> Result<Self> {
-        let (stdout, stdout_writer) = io::pipe()?;
-        let (stderr, stderr_writer) = io::pipe()?;
+        let stdout = Stream::new(mask, OUTPUT_HEAD_BYTES, OUTPUT_TAIL_BYTES)?;
+        let stderr = Stream::new(mask, 0, STDERR_TAIL_BYTES)?;
         let input = stdin(plan)?;
-        let process = new_process(plan, [input.as_fd(), stdout_writer.as_fd(), stderr_writer.as_fd()], None);
+        let process = new_process(plan, [input.as_fd(), stdout.writer.as_fd(), stderr.writer.as_fd()], None);
         let pid = start_here(plan, &process, script, || None)?;
-        let stream = |pipe, head_bytes, tail_bytes| Stream {
-            pipe: Some(pipe),
-            mask: mask.clone(),
-            kept: HeadAndTail::new(head_bytes, tail_bytes, false),
-        };
-        let streams =
-            [stream(stdout, OUTPUT_HEAD_BYTES, OUTPUT_TAIL_BYTES), stream(stderr, 0, STDERR_TAIL_BYTES)];
-        Ok(Self { signals, pid, status: None, streams })
+        Ok(Self { signals, pid, status: None, streams: [stdout, stderr] })
     }
 
     /// Reads the output until all processes of the item are gone.
@@ -156,8 +152,7 @@ impl<'a> ItemProcess<'a> {
             self.kill_all(|_| descendants());
         }
         for _ in 0..LAST_READS {
-            let is_open = self.streams.iter().any(|stream| stream.pipe.is_some());
-            if !is_open || !self.poll(PollTimeout::ZERO)? {
+            if !self.poll(PollTimeout::ZERO)? {
                 break;
             }
         }
@@ -167,19 +162,15 @@ impl<'a> ItemProcess<'a> {
 
     /// Waits for output or a signal, and handles it. Returns false if there was neither.
     fn poll(&mut self, timeout: PollTimeout) -> Result<bool> {
-        let pipes = self.streams.iter().filter_map(|stream| Some(stream.pipe.as_ref()?.as_fd()));
-        let mut files: Vec<PollFd<'_>> = pipes
-            .chain([self.signals.file.as_fd()])
-            .map(|file| PollFd::new(file, PollFlags::POLLIN))
-            .collect();
+        let files = [self.streams[0].pipe.as_fd(), self.streams[1].pipe.as_fd(), self.signals.file.as_fd()];
+        let mut files = files.map(|file| PollFd::new(file, PollFlags::POLLIN));
         match poll(&mut files, timeout) {
             Ok(0) => return Ok(false),
             Err(Errno::EINTR) => return Ok(true),
             polled => polled?,
         };
-        let ready: Vec<bool> = files.iter().map(|file| file.any().unwrap_or(true)).collect();
-        let open = self.streams.iter_mut().filter(|stream| stream.pipe.is_some());
-        for (stream, is_ready) in open.zip(&ready) {
+        let ready = files.map(|file| file.any().unwrap_or(true));
+        for (stream, is_ready) in self.streams.iter_mut().zip(&ready) {
             if *is_ready {
                 stream.read()?;
             }
