@@ -32,8 +32,8 @@ use crate::os::shortage::DISK_SPACE;
 use crate::output::AttemptOutputs;
 use crate::plan::venv::without_user_environment;
 use crate::runner::environments::Environments;
-use crate::runner::no_outcome::{InputError, NoOutcome, NotStarted};
 use crate::runner::program::StartedProgram;
+use crate::runner::run_error::{NotStarted, RunError};
 use crate::runner::running::{RunningAttempt, StopLevel};
 use crate::runner::settings::{ExecutorSettings, SCRIPTS};
 use crate::runner::{Assignment, Runner};
@@ -256,11 +256,13 @@ impl ExecutorShared {
                 Ok(Outcome::failure(FailureReason::Exit, text))
             });
             let has_succeeded = ended.as_ref().is_ok_and(|outcome| outcome.end == AttemptEnd::Success);
+            let with = |outcome| ExecutorEvent::Ended(attempt, chunk::end_round(&dispatch, outcome));
             let event = match ended {
-                Ok(outcome) => ExecutorEvent::Ended(attempt, chunk::end_round(&dispatch, outcome)),
-                Err(NoOutcome::NotStarted(_)) => ExecutorEvent::NotStarted(attempt),
-                Err(NoOutcome::Killed(cause)) => ExecutorEvent::Killed(attempt, cause),
-                Err(NoOutcome::HandedOver(program)) => {
+                Ok(outcome) => with(outcome),
+                Err(RunError::Failed(outcome) | RunError::NotLaunched(outcome)) => with(*outcome),
+                Err(RunError::NotStarted(_)) => ExecutorEvent::NotStarted(attempt),
+                Err(RunError::Killed(cause)) => ExecutorEvent::Killed(attempt, cause),
+                Err(RunError::HandedOver(program)) => {
                     return shared.add_to_handover(dispatch, &running, program);
                 }
             };
@@ -308,13 +310,13 @@ impl ExecutorShared {
         self.attempt_ended.notify_all();
     }
 
-    /// Runs an attempt to its end. After an error, another node may run the attempt.
+    /// Runs an attempt to its end.
     async fn attempt(
         self: &Arc<Self>,
         dispatch: &Dispatch,
         running: &RunningAttempt,
         mut adopted: Option<Adopted>,
-    ) -> Result<Outcome, NoOutcome> {
+    ) -> Result<Outcome, RunError> {
         let spec = &dispatch.spec;
         tokio::select! {
             biased;
@@ -323,19 +325,19 @@ impl ExecutorShared {
                     return Ok(without_files(spec, outcome));
                 }
             }
-            () = running.handover() => return Err(NoOutcome::HandedOver(None)),
+            () = running.handover() => return Err(RunError::HandedOver(None)),
         }
         let mut hung_since = None;
         loop {
             let missing = match self.program(dispatch, running, adopted.take()).await {
-                Err(NoOutcome::NotStarted(missing)) => missing,
+                Err(RunError::NotStarted(missing)) => missing,
                 ended => return ended,
             };
             self.check_images(&missing).await;
             running.set_storing(false);
             self.report_lack(missing.clone());
             if !spec.extensions.at_most_once {
-                return Err(NoOutcome::NotStarted(missing));
+                return Err(RunError::NotStarted(missing));
             }
             // An at-most-once attempt must not move to another node. It fails, or waits until this node can start it.
             if let Some(error) = final_error(spec, &missing, &mut hung_since) {
@@ -354,18 +356,13 @@ impl ExecutorShared {
         dispatch: &Dispatch,
         running: &RunningAttempt,
         adopted: Option<Adopted>,
-    ) -> Result<Outcome, NoOutcome> {
+    ) -> Result<Outcome, RunError> {
         let mut spec = Arc::clone(&dispatch.spec);
         let (program, units) = if let Some(Adopted { program, units }) = adopted {
             (Some(program), units)
         } else {
-            match secrets::decrypt_into(&mut spec, self.settings.secrets_key_file.as_deref()) {
-                Ok(()) => spec = chunk::with_earlier_results(&spec).map_or(spec, Arc::new),
-                Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
-                Err(InputError::Invalid(error) | InputError::NotLaunched(error)) => {
-                    return Ok(Outcome::failure(FailureReason::Input, error));
-                }
-            }
+            secrets::decrypt_into(&mut spec, self.settings.secrets_key_file.as_deref())?;
+            spec = chunk::with_earlier_results(&spec).map_or(spec, Arc::new);
             tokio::select! {
                 units = self.units.take(&spec.extensions.resources) => (None, units),
                 ended = running.interrupted() => return ended,
@@ -374,7 +371,7 @@ impl ExecutorShared {
         let resources = units.variables(&self.settings.gpus).into_iter().collect();
         let job = Assignment { attempt: dispatch.attempt, spec, resources };
         let mut ended = self.runner.run(&job, program, running).await;
-        if let Err(NoOutcome::HandedOver(Some(handed))) = &mut ended {
+        if let Err(RunError::HandedOver(Some(handed))) = &mut ended {
             handed.units = units.hand_over();
         }
         ended

@@ -7,11 +7,11 @@ pub(crate) mod environments;
 mod gather;
 mod input_files;
 mod lasting;
-pub(crate) mod no_outcome;
 mod output_files;
 mod packages;
 pub(crate) mod pool;
 pub(crate) mod program;
+pub(crate) mod run_error;
 pub(crate) mod running;
 mod scratch;
 pub(crate) mod settings;
@@ -27,14 +27,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
-use protocol::{AttemptRef, FailureReason, JobSpec, Outcome, WarningCode};
+use protocol::{AttemptRef, JobSpec, Outcome};
 use serde::{Deserialize, Serialize};
 
 use self::environments::Environments;
-use self::no_outcome::{InputError, NoOutcome, NotStarted, STUCK_ROOM};
 use self::output_files::ExpectedFiles;
 use self::pool::SupervisorPool;
-use self::program::{Ended, Held, Prepared, ProgramLimits, StartedProgram};
+use self::program::{Held, Prepared, ProgramLimits, StartedProgram};
+use self::run_error::{NotStarted, RunError, STUCK_ROOM};
 use self::running::RunningAttempt;
 use self::scratch::ScratchFolders;
 use self::settings::ExecutorSettings;
@@ -45,9 +45,6 @@ use crate::plan::account::Account;
 use crate::plan::launcher::Launchers;
 use crate::plan::{PayloadKind, Variables, command_line, plan};
 use crate::supervisor::docker::setup::DockerLink;
-
-const PACKAGES_CHANGED: &str = "packages were installed or removed while the job ran, in an environment that \
-    your jobs with the same requirements share; list them in the requirements, or use `pip install --target DIR`";
 
 /// What the node gives to the runner.
 #[derive(Clone, Serialize, Deserialize)]
@@ -128,75 +125,44 @@ impl Runner {
         job: &Assignment,
         adopted: Option<Box<StartedProgram>>,
         running: &RunningAttempt,
-    ) -> Result<Outcome, NoOutcome> {
+    ) -> Result<Outcome, RunError> {
         let spec = &job.spec;
         let kind = self.kind_of(spec);
         // Also while the program runs, so that the node can say why it does not end.
         let paths = self.shares.watch(self.needed_paths(spec, kind));
         let steps = async {
-            match adopted {
-                Some(program) => self.watch(program, running).await,
-                None => self.start_and_watch(job, &paths, running).await,
+            if let Some(program) = adopted {
+                return self.watch(program, running).await;
             }
+            let prepared = tokio::select! {
+                biased;
+                prepared = self.prepare(job, &paths) => prepared?,
+                ended = running.interrupted() => return ended,
+            };
+            self.run_program(prepared, running).await
         };
-        let Ended { mut outcome, launcher_failed } = tokio::select! {
+        let mut ended = tokio::select! {
             biased;
-            ended = steps => ended?,
+            ended = steps => ended,
             never = shared_inputs::keep(self.settings.files.as_ref(), spec, kind) => match never {},
         };
-        if !launcher_failed {
-            self.explain_denial(&mut outcome, spec, &paths).await;
-            return Ok(outcome);
+        if let Ok(outcome) = &mut ended {
+            self.explain_denial(outcome, spec, &paths).await;
         }
+        let Err(RunError::NotLaunched(_)) = ended else { return ended };
         let lack = tokio::select! {
             found = self.launcher_lack(spec.extensions.image.clone()) => found,
             folder = paths.hung() => Some(NotStarted::hung(spec, folder)),
             _ = running.cancelled() => None,
         };
-        lack.map_or(Ok(outcome), |missing| Err(NoOutcome::NotStarted(missing)))
-    }
-
-    async fn start_and_watch(
-        self: &Arc<Self>,
-        job: &Assignment,
-        paths: &WatchedPaths,
-        running: &RunningAttempt,
-    ) -> Result<Ended, NoOutcome> {
-        let prepared = tokio::select! {
-            biased;
-            prepared = self.prepare(job, paths) => prepared,
-            ended = running.interrupted() => return Ok(Ended { outcome: ended?, launcher_failed: false }),
-        };
-        let (error, launcher_failed) = match prepared {
-            Ok(prepared) => {
-                let environment = prepared.held.environments.first().cloned();
-                let mut ended = self.run_program(prepared, running).await?;
-                if environment.is_some_and(|environment| environment.is_changed()) {
-                    ended.outcome.warnings.push(WarningCode::PackagesChanged.with(PACKAGES_CHANGED));
-                }
-                return Ok(ended);
-            }
-            Err(InputError::Lacks(what)) => return Err(NoOutcome::NotStarted(what)),
-            Err(InputError::Invalid(error)) => (error, false),
-            Err(InputError::NotLaunched(error)) => (error, true),
-        };
-        // A build that has failed leaves its message there.
-        let stderr = self.outputs.read(job.attempt).map(|output| output.stderr).unwrap_or_default();
-        Ok(Ended {
-            outcome: Outcome { stderr, ..Outcome::failure(FailureReason::Exit, error) },
-            launcher_failed,
-        })
+        lack.map_or(ended, |missing| Err(RunError::NotStarted(missing)))
     }
 
     /// Checks the folder, gets the environment, fetches the inputs, and plans. A refusal comes before any build or download.
-    async fn prepare(
-        self: &Arc<Self>,
-        job: &Assignment,
-        paths: &WatchedPaths,
-    ) -> Result<Box<Prepared>, InputError> {
+    async fn prepare(self: &Arc<Self>, job: &Assignment, paths: &WatchedPaths) -> Result<Prepared, RunError> {
         let spec = &job.spec;
         if self.supervisors.stuck.is_full() {
-            return Err(InputError::Lacks(NotStarted::Lacks(STUCK_ROOM.to_owned())));
+            return Err(RunError::lacks(STUCK_ROOM));
         }
         let (mut program, mut around) = self.gather_apart(job, paths).await?;
         let mut held = Held { capture: self.open_capture(job), prepared: None, environments: Vec::new() };
@@ -205,9 +171,8 @@ impl Runner {
             let environment = match self.find_environment(&recipe, spec).await? {
                 Some(found) => found,
                 None => {
-                    let built =
-                        Box::pin(self.wait_for_build(job, recipe, around.sandbox, paths, &held.capture))
-                            .await?;
+                    let build = self.wait_for_build(job, recipe, around.sandbox, paths, &held.capture);
+                    let built = Box::pin(build).await?;
                     // The job's folder may have gone during the build.
                     (program, around) = self.gather_apart(job, paths).await?;
                     built
@@ -215,21 +180,19 @@ impl Runner {
             };
             environment.add_to(&mut around, spec);
             held.environments.push(environment);
-            command_line(&program, &around).map_err(InputError::Invalid)?;
+            command_line(&program, &around).map_err(RunError::invalid)?;
         }
         let store = self.settings.files.as_ref();
         let mut files = ExpectedFiles::new(spec, program.kind, around.workdir.clone(), store);
         let copied = shared_inputs::provide(store, spec, program.kind, &mut around).await?;
         if input_files::needs_preparation(&copied) {
-            held.prepared = Some(
-                Box::pin(input_files::prepare(self, &copied, &mut around.inputs, &mut files, &held.capture))
-                    .await?,
-            );
+            let copy = input_files::prepare(self, &copied, &mut around.inputs, &mut files, &held.capture);
+            held.prepared = Some(Box::pin(copy).await?);
         }
-        let plan = plan(&program, &around).map_err(InputError::Invalid)?;
+        let plan = plan(&program, &around).map_err(RunError::invalid)?;
         let timeout_ms = spec.timeout_ms.or(self.settings.class(&spec.class).timeout_ms);
         let limits = ProgramLimits { timeout_ms, quiet_ms: spec.extensions.quiet_limit_ms };
-        Ok(Box::new(Prepared { plan, limits, files, held }))
+        Ok(Prepared { plan, limits, files, held })
     }
 
     fn kind_of(&self, spec: &JobSpec) -> PayloadKind {

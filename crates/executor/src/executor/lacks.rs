@@ -14,7 +14,7 @@ use worker::MissingResources;
 
 use super::{ExecutorEvent, ExecutorShared};
 use crate::os::shortage::has_room;
-use crate::runner::no_outcome::{MeantFolder, NeededFile, NotStarted};
+use crate::runner::run_error::{MeantFolder, NeededFile, NotStarted};
 
 /// Most missing folders that a node remembers, and most hung ones that it reports. If it forgets one, the next attempt that needs the folder reveals it again.
 const MAX_FOLDERS: usize = 256;

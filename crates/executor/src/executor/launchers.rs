@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::{Executor, ExecutorEvent, ExecutorShared};
 use crate::os::search::find_uv;
-use crate::runner::no_outcome::NotStarted;
+use crate::runner::run_error::NotStarted;
 use crate::runner::shares::threads::on_own_thread;
 
 /// Time between two looks for images or uv.

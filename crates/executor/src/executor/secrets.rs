@@ -12,9 +12,9 @@ use bytes::Bytes;
 use chacha20poly1305::aead::{Aead as _, Payload};
 use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305};
 use protocol::secret::SecretName;
-use protocol::{JobSpec, codec};
+use protocol::{FailureReason, JobSpec, Outcome, codec};
 
-use crate::runner::no_outcome::{InputError, NotStarted};
+use crate::runner::run_error::{NotStarted, RunError};
 
 const KEY_BYTES: usize = 32;
 const NONCE_BYTES: usize = 24;
@@ -83,15 +83,17 @@ impl SecretsKey {
 }
 
 /// Adds the secrets of a job to its variables.
-pub(super) fn decrypt_into(job: &mut Arc<JobSpec>, key_file: Option<&Path>) -> Result<(), InputError> {
+pub(super) fn decrypt_into(job: &mut Arc<JobSpec>, key_file: Option<&Path>) -> Result<(), RunError> {
     for name in &job.extensions.secrets.clone() {
-        let removed = || InputError::Invalid(format!("its secret {name} has been removed"));
-        let ciphertext = job.extensions.ciphertexts.get(name).ok_or_else(removed)?;
+        let Some(ciphertext) = job.extensions.ciphertexts.get(name) else {
+            let error = format!("its secret {name} has been removed");
+            return Err(RunError::Failed(Box::new(Outcome::failure(FailureReason::Input, error))));
+        };
         let secret = SecretName::new(&job.submitter, name);
         let other_key = || "no line of secrets.key_file decrypts it".to_string();
         let value =
             SecretsKey::read(key_file).and_then(|key| key.decrypt(&secret, ciphertext).ok_or_else(other_key));
-        let value = value.map_err(|why| InputError::Lacks(NotStarted::Secret(secret, why)))?;
+        let value = value.map_err(|why| RunError::NotStarted(NotStarted::Secret(secret, why)))?;
         Arc::make_mut(job).env.insert(name.clone(), value);
     }
     Ok(())

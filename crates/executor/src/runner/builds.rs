@@ -4,13 +4,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use protocol::{AttemptEnd, AttemptRef, FailureReason};
+use protocol::{AttemptEnd, AttemptRef, FailureReason, Outcome};
 use tokio::task::spawn_blocking;
 
 use super::Runner;
 use super::environments::{BUILD_TIMEOUT, Draft, Environment, Recipe, Uv, UvMessage};
-use super::no_outcome::{NoOutcome, NotStarted};
-use super::program::{Ended, Held, Prepared, ProgramLimits};
+use super::program::{Held, Prepared, ProgramLimits};
+use super::run_error::{NotStarted, RunError};
 use super::running::{RunningAttempt, StopLevel};
 use crate::os::shortage::{DISK_SPACE, has_room, lacking};
 use crate::output::OutputCapture;
@@ -36,10 +36,7 @@ pub(super) enum BuildError {
     /// The jobs fail.
     Failed(UvMessage),
     /// The attempt finds out whether the node is to blame.
-    NotLaunched {
-        error: String,
-        printed: String,
-    },
+    NotLaunched(Box<Outcome>),
     FullDisk,
     Lacks(NotStarted),
 }
@@ -169,7 +166,7 @@ impl Runner {
         capture.mask(uv.passwords());
         let held = Held { capture, prepared: None, environments: Vec::new() };
         let prepared = Prepared { plan, limits, files: Default::default(), held };
-        let mut run = std::pin::pin!(self.run_program(Box::new(prepared), running));
+        let mut run = std::pin::pin!(self.run_program(prepared, running));
         let mut least_free_bytes = u64::MAX;
         let ended = loop {
             least_free_bytes = least_free_bytes.min(self.free_bytes());
@@ -182,9 +179,11 @@ impl Runner {
                 return Err(BuildError::FullDisk);
             }
         };
-        let Ended { outcome, launcher_failed } = match ended {
-            Ok(ended) => ended,
-            Err(NoOutcome::NotStarted(what)) => return Err(BuildError::Lacks(what)),
+        let outcome = match ended {
+            Ok(outcome) => outcome,
+            Err(RunError::Failed(outcome)) => *outcome,
+            Err(RunError::NotLaunched(outcome)) => return Err(BuildError::NotLaunched(outcome)),
+            Err(RunError::NotStarted(what)) => return Err(BuildError::Lacks(what)),
             Err(_) => {
                 return Err(BuildError::other("uv was killed, perhaps because the node had no memory left"));
             }
@@ -197,7 +196,6 @@ impl Runner {
                 let limit = text::exact_duration(BUILD_TIMEOUT.as_secs() * 1_000);
                 UvMessage::new(&format!("uv has not finished within {limit}"), true)
             }
-            _ if launcher_failed => return Err(BuildError::NotLaunched { error, printed: printed.into() }),
             _ if printed.trim().is_empty() => UvMessage::new(&format!("uv: {error}"), true),
             _ => UvMessage::new(&printed, uv.sandbox().is_none_or(Sandbox::has_network)),
         };

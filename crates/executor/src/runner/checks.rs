@@ -5,7 +5,7 @@ use std::sync::Arc;
 use system::free_space;
 
 use super::Runner;
-use super::no_outcome::{FREE_THREAD, MeantFolder, NotStarted, STUCK_ROOM, without_supervisor};
+use super::run_error::{FREE_THREAD, MeantFolder, NotStarted, STUCK_ROOM, without_supervisor};
 use super::shares::threads::{self, on_own_thread};
 use super::shares::very_folder::FolderMatch;
 use crate::os::search::is_folder;

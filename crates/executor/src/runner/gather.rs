@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use protocol::JobSpec;
 use protocol::hung_folders::{ENVIRONMENTS, named_paths};
 
-use super::no_outcome::{InputError, MeantFolder, NotStarted, unanswered};
+use super::run_error::{MeantFolder, NotStarted, RunError, unanswered};
 use super::scratch::LINKS_FOLDER;
 use super::settings::SCRIPTS;
 use super::shares::WatchedPaths;
@@ -23,7 +23,7 @@ use crate::plan::{Inputs, Limits, PayloadKind, Program, Surroundings, Variables,
 /// Tells the runner of a Python call which variables to mask in its encoded summary. Their names are separated by `=`.
 const SECRETS_VARIABLE: &str = "_UNDERSTUDY_SECRETS";
 
-type Gathered = Result<(Program, Surroundings), InputError>;
+type Gathered = Result<(Program, Surroundings), RunError>;
 
 impl Runner {
     /// The absolute paths that must answer for the job to start: those that it names, then those of this node. Touches none of them.
@@ -77,7 +77,7 @@ impl Runner {
             .first()
             .cloned()
             .or_else(|| self.interpreter(spec, program.kind, &folders, sandbox.as_ref()));
-        let unserved = || InputError::Invalid(format!("this node does not serve the class {:?}", spec.class));
+        let unserved = || RunError::invalid(format!("this node does not serve the class {:?}", spec.class));
         let is_missing = |folder: &&String| match &sandbox {
             Some(sandbox) => !sandbox.has_program(&format!("{folder}/python3")),
             None => !is_folder(folder),
@@ -117,27 +117,30 @@ impl Runner {
     }
 
     /// Refuses a job that cannot run here, and returns its sandbox.
-    fn check(&self, job: &Assignment) -> Result<Option<Sandbox>, InputError> {
+    fn check(&self, job: &Assignment) -> Result<Option<Sandbox>, RunError> {
         let spec = &job.spec;
         if spec.extensions.packages.is_some() && !self.settings.class(&spec.class).command.is_empty() {
-            return Err(InputError::Invalid(format!(
+            return Err(RunError::invalid(format!(
                 "the class {:?} runs a command of its node's settings, which cannot have packages; use the class sh or python",
                 spec.class
             )));
         }
         let sandbox = match self.launchers.sandbox(spec, &job.resources, &self.settings.gpus) {
             Ok(sandbox) => sandbox,
-            Err(Refusal::Invalid(error)) => return Err(InputError::Invalid(error)),
-            Err(Refusal::Lacks(what)) => return Err(InputError::Lacks(NotStarted::Protection(what))),
+            Err(Refusal::Invalid(error)) => return Err(RunError::invalid(error)),
+            Err(Refusal::Lacks(what)) => return Err(RunError::NotStarted(NotStarted::Protection(what))),
         };
         let Some(path) = spec.extensions.workdir.clone() else { return Ok(sandbox) };
         if !is_folder(&path) {
-            return Err(InputError::Lacks(NotStarted::folder(path)));
+            return Err(RunError::NotStarted(NotStarted::folder(path)));
         }
         if let Some(id) = spec.bound_folder()
             && FolderMatch::of(&path, id, &self.settings.node_name) == FolderMatch::Other
         {
-            return Err(InputError::Lacks(NotStarted::OtherFolder(MeantFolder { path, id: Arc::clone(id) })));
+            return Err(RunError::NotStarted(NotStarted::OtherFolder(MeantFolder {
+                path,
+                id: Arc::clone(id),
+            })));
         }
         Ok(sandbox)
     }

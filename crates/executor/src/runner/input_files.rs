@@ -14,8 +14,8 @@ use protocol::{FileKind, FileLack, FileSum, JobExtensions, StoredFile};
 use system::folders;
 
 use super::Runner;
-use super::no_outcome::{InputError, NeededFile, NotStarted};
 use super::output_files::ExpectedFiles;
+use super::run_error::{NeededFile, NotStarted, RunError};
 use super::step_outputs::{self, MatchedInputs};
 use crate::os::shortage::{has_room, lacking};
 use crate::output::OutputCapture;
@@ -54,13 +54,13 @@ pub(super) async fn prepare(
     inputs: &mut Inputs,
     files: &mut ExpectedFiles,
     capture: &OutputCapture,
-) -> Result<PreparedFolder, InputError> {
+) -> Result<PreparedFolder, RunError> {
     let serial = runner.next_serial.fetch_add(1, Ordering::Relaxed);
     let folder = PreparedFolder(runner.scratch.attempts.join(format!("inputs-{serial}")));
     let store = runner.settings.files.as_ref();
     let failed = |error: io::Error| match lacking(&error) {
-        Some(what) => InputError::Lacks(NotStarted::Lacks(what.to_string())),
-        None => InputError::Invalid(format!("its inputs cannot be written: {error}")),
+        Some(what) => RunError::lacks(what),
+        None => RunError::invalid(format!("its inputs cannot be written: {error}")),
     };
     let (work, inline, executables) =
         (folder.0.join(WORK), std::mem::take(&mut inputs.files), job.executables.clone());
@@ -69,7 +69,7 @@ pub(super) async fn prepare(
         write_inputs(&work, &inline, &executables)
     };
     CancelFlag::run(begin).await.map_err(failed)?;
-    let store = || store.ok_or_else(|| InputError::Invalid("this node has no file store".into()));
+    let store = || store.ok_or_else(|| RunError::invalid("this node has no file store".into()));
     if !job.stored_files.is_empty() {
         add_stored(store()?, &folder, job, capture).await?;
     }
@@ -109,17 +109,17 @@ pub(super) async fn prepare(
 }
 
 /// The node cannot get `content`, which is or belongs to this input of a job.
-pub(super) fn lacks(job: &JobExtensions, file: &StoredFile, content: FileSum, lack: FileLack) -> InputError {
+pub(super) fn lacks(job: &JobExtensions, file: &StoredFile, content: FileSum, lack: FileLack) -> RunError {
     let folder_bytes =
         job.stored_files.iter().map(|file| file.bytes).fold(results_bytes(job), u64::saturating_add);
     let name = file.shown_name().to_string();
-    InputError::Lacks(NotStarted::File(NeededFile { sum: file.sum, content, name, lack, folder_bytes }))
+    RunError::NotStarted(NotStarted::File(NeededFile { sum: file.sum, content, name, lack, folder_bytes }))
 }
 
-fn unwritten(job: &JobExtensions, file: &StoredFile, error: &io::Error) -> InputError {
+fn unwritten(job: &JobExtensions, file: &StoredFile, error: &io::Error) -> RunError {
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => lacks(job, file, file.sum, FileLack::NoRoom),
-        _ => InputError::Invalid(format!("its input {:?} cannot be written: {error}", file.shown_name())),
+        _ => RunError::invalid(format!("its input {:?} cannot be written: {error}", file.shown_name())),
     }
 }
 
@@ -133,7 +133,7 @@ async fn add_results(
     work: &Path,
     job: &JobExtensions,
     manifest: &StoredFile,
-) -> Result<(), InputError> {
+) -> Result<(), RunError> {
     if !has_room(work, results_bytes(job)) {
         return Err(lacks(job, manifest, manifest.sum, FileLack::NoRoom));
     }
@@ -157,7 +157,7 @@ async fn add_stored(
     folder: &PreparedFolder,
     job: &JobExtensions,
     capture: &OutputCapture,
-) -> Result<(), InputError> {
+) -> Result<(), RunError> {
     let (top, work) = (folder.0.clone(), folder.0.join(WORK));
     // Archives come after files, so that nothing is written through a link in one of them. Times are set when all is written.
     let mut inputs: Vec<&StoredFile> =

@@ -6,15 +6,15 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use protocol::JobSpec;
 use protocol::hung_folders::is_within;
+use protocol::{FailureReason, JobSpec, Outcome};
 use system::free_space;
 use tokio::sync::watch;
 
 use super::builds::{Build, BuildError};
 use super::checks::MIN_FREE_BYTES;
 use super::environments::{Environment, Key, Recipe, Uv};
-use super::no_outcome::{InputError, NotStarted, unanswered};
+use super::run_error::{NotStarted, RunError, unanswered};
 use super::running::{RunningAttempt, StopLevel};
 use super::shares::WatchedPaths;
 use super::{Assignment, Runner};
@@ -57,7 +57,7 @@ impl Runner {
         &self,
         recipe: &Recipe,
         spec: &JobSpec,
-    ) -> Result<Option<Arc<Environment>>, InputError> {
+    ) -> Result<Option<Arc<Environment>>, RunError> {
         let Some(found) = self.environments.find(&recipe.key) else { return Ok(None) };
         let base = self.shares.watch(vec![found.base().to_owned()]);
         let is_own = is_within(found.base(), &self.environments.folder().to_string_lossy());
@@ -82,12 +82,12 @@ impl Runner {
         sandbox: Option<Sandbox>,
         paths: &WatchedPaths,
         capture: &OutputCapture,
-    ) -> Result<Arc<Environment>, InputError> {
+    ) -> Result<Arc<Environment>, RunError> {
         let folder = self.environments.folder();
         if sandbox.is_none() && folder.to_str().is_none_or(|name| name.contains(':')) {
             let error =
                 format!("its node cannot install packages: {} cannot be a part of PATH", folder.display());
-            return Err(InputError::Invalid(error));
+            return Err(RunError::invalid(error));
         }
         let (runner, own_job) = (Arc::clone(self), job.clone());
         let prepare = move || {
@@ -98,27 +98,24 @@ impl Runner {
         let build = paths.look(prepare).await.map_err(|why| unanswered(&job.spec, why))?;
         // The offer of the node will say so in a moment.
         let build =
-            build.ok_or_else(|| InputError::Lacks(NotStarted::Protection("the program uv".into())))?;
+            build.ok_or_else(|| RunError::NotStarted(NotStarted::Protection("the program uv".into())))?;
         capture.show(Some((0, INSTALLING.to_owned())));
         let result = tokio::select! {
             result = self.join_build(build) => result,
             folder = paths.hung() => Err(BuildError::Lacks(NotStarted::hung(&job.spec, folder))),
         };
         capture.show(None);
-        let (error, printed) = match result {
+        let message = match result {
             Ok(environment) => return Ok(environment),
-            Err(BuildError::Lacks(what)) => (InputError::Lacks(what), None),
-            Err(BuildError::FullDisk) => (InputError::Lacks(NotStarted::Lacks(DISK_SPACE.to_owned())), None),
-            Err(BuildError::Failed(message)) => (InputError::Invalid(message.error), message.whole),
-            Err(BuildError::NotLaunched { error, printed }) => {
-                (InputError::NotLaunched(error), Some(printed))
-            }
+            Err(BuildError::Lacks(what)) => return Err(RunError::NotStarted(what)),
+            Err(BuildError::FullDisk) => return Err(RunError::lacks(DISK_SPACE)),
+            Err(BuildError::NotLaunched(outcome)) => return Err(RunError::NotLaunched(outcome)),
+            Err(BuildError::Failed(message)) => message,
         };
-        if let Some(printed) = printed {
-            capture.append(printed.as_bytes(), true).await;
-            capture.end().await;
-        }
-        Err(error)
+        capture.append(message.whole.unwrap_or_default().as_bytes(), true).await;
+        capture.end().await;
+        let failure = Outcome::failure(FailureReason::Exit, message.error);
+        Err(RunError::Failed(Box::new(Outcome { stderr: capture.read().stderr, ..failure })))
     }
 
     /// Waits for the build with the same key, and starts `build` if there is none.
@@ -166,7 +163,7 @@ impl Runner {
                 // With the room of other environments, the next attempt may succeed.
                 Err(BuildError::FullDisk) => runner.environments.remove_unused().await == 0,
                 Err(BuildError::Failed(_)) => true,
-                Ok(_) | Err(BuildError::Lacks(_) | BuildError::NotLaunched { .. }) => false,
+                Ok(_) | Err(BuildError::Lacks(_) | BuildError::NotLaunched(_)) => false,
             };
             let free_bytes = runner.free_bytes();
             // After a stop, another build may have this key.

@@ -5,7 +5,7 @@ mod handover;
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::{AttemptEnd, FailureReason, LossCause, Outcome};
+use protocol::{AttemptEnd, FailureReason, LossCause, Outcome, WarningCode};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
@@ -14,9 +14,9 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::Runner;
 use super::environments::Environment;
 use super::input_files::PreparedFolder;
-use super::no_outcome::{NoOutcome, NotStarted, without_supervisor};
 use super::output_files::{ARCHIVES, ExpectedFiles};
 use super::pool::{OutputPipes, Supervisor, SupervisorPool};
+use super::run_error::{RunError, without_supervisor};
 use super::running::{CANCELLED, RunningAttempt, StopLevel, silence_error, timeout_text};
 use super::workdir::{TimeLimit, WatchedWorkdir};
 use crate::os::moment::Moment;
@@ -40,6 +40,8 @@ const SUSPENDED_AFTER: Duration = Duration::from_millis(200);
 const PIECE_BYTES: usize = 64 << 10;
 /// The same until a read has brought so many. Most programs print little.
 const FIRST_PIECE_BYTES: usize = 4 << 10;
+const PACKAGES_CHANGED: &str = "packages were installed or removed while the job ran, in an environment that \
+    your jobs with the same requirements share; list them in the requirements, or use `pip install --target DIR`";
 
 /// What an attempt keeps until its program has ended.
 pub(super) struct Held {
@@ -55,12 +57,6 @@ pub(super) struct Prepared {
     pub(super) limits: ProgramLimits,
     pub(super) files: ExpectedFiles,
     pub(super) held: Held,
-}
-
-pub(super) struct Ended {
-    pub(super) outcome: Outcome,
-    /// True if its launcher did not get as far as the program, which may be the node's fault.
-    pub(super) launcher_failed: bool,
 }
 
 /// Time limits of a program.
@@ -98,33 +94,29 @@ enum KillReason {
     Cancel,
 }
 
-fn lacks(what: String) -> NoOutcome {
-    NoOutcome::NotStarted(NotStarted::Lacks(what))
-}
-
 impl Runner {
     /// Runs a program to its end. When this returns, all its processes and files are gone, unless it was handed over.
     pub(super) async fn run_program(
         &self,
-        prepared: Box<Prepared>,
+        prepared: Prepared,
         running: &RunningAttempt,
-    ) -> Result<Ended, NoOutcome> {
-        let Prepared { plan, limits, files, held } = *prepared;
-        let started = match control::start_message(&plan) {
-            Ok(message) => self.supervisors.start(&message, plan.preload).await,
-            Err(error) => {
-                let outcome = Outcome::failure(FailureReason::Exit, error.to_string());
-                return Ok(Ended { outcome, launcher_failed: false });
-            }
-        };
-        let (supervisor, pipes) = started.map_err(|error| lacks(without_supervisor(&error)))?;
+    ) -> Result<Outcome, RunError> {
+        let Prepared { plan, limits, files, held } = prepared;
+        let environment = held.environments.first().cloned();
+        let message = control::start_message(&plan).map_err(|error| RunError::invalid(error.to_string()))?;
+        let started = self.supervisors.start(&message, plan.preload).await;
+        drop(message);
+        let (supervisor, pipes) = started.map_err(|error| RunError::lacks(without_supervisor(&error)))?;
         let grace = plan.limits.kill_grace.unwrap_or(GRACE_PERIOD);
         let times = ProgramTimes { began: Moment::now(), limits, grace, terminated: None };
         *held.capture.meter.lock() = Some(UsageMeter::new(supervisor.pid(), times.began));
         let started = Box::new(StartedProgram { supervisor, pipes, times, files, held });
-        let mut ended = self.watch(started, running).await?;
-        ended.outcome.warnings.extend(plan.warnings);
-        Ok(ended)
+        let mut outcome = self.watch(started, running).await?;
+        outcome.warnings.extend(plan.warnings);
+        if environment.is_some_and(|environment| environment.is_changed()) {
+            outcome.warnings.push(WarningCode::PackagesChanged.with(PACKAGES_CHANGED));
+        }
+        Ok(outcome)
     }
 
     /// Watches the program until it ends or is handed over, and collects its results.
@@ -132,7 +124,7 @@ impl Runner {
         &self,
         mut program: Box<StartedProgram>,
         running: &RunningAttempt,
-    ) -> Result<Ended, NoOutcome> {
+    ) -> Result<Outcome, RunError> {
         let supervisors = &self.supervisors;
         let workdir = self.watch_workdir(&program);
         let StartedProgram { supervisor, pipes, times, files, held: Held { capture, .. } } = &mut *program;
@@ -155,8 +147,8 @@ impl Runner {
         let ended = read_while_running(pipes, capture, running, watched).await;
         running.clear_supervisor();
         let Some(report) = ended else {
-            let handed = program.hand_over().map_err(|_| NoOutcome::Killed(LossCause::Unsupervised))?;
-            return Err(NoOutcome::HandedOver(Some(Box::new(handed))));
+            let handed = program.hand_over().map_err(|_| RunError::Killed(LossCause::Unsupervised))?;
+            return Err(RunError::HandedOver(Some(Box::new(handed))));
         };
         let StartedProgram { supervisor, pipes, times, files, held } = *program;
         drop(pipes);
@@ -168,11 +160,11 @@ impl Runner {
         let is_reusable = report.as_ref().is_some_and(|report| report.is_reusable);
         let killed = report.as_ref().and_then(|report| report.killed.as_ref()).map(processes_killed);
         let result = match report.map(|report| report.exit) {
-            Some(ExitReport::Lacks { what }) => Err(lacks(what)),
+            Some(ExitReport::Lacks { what }) => Err(RunError::lacks(what)),
             Some(ExitReport::Ended { memory: Some(MemoryKill::Kernel), .. }) if kill_reason.is_none() => {
-                Err(NoOutcome::Killed(LossCause::OutOfMemory))
+                Err(RunError::Killed(LossCause::OutOfMemory))
             }
-            None if kill_reason.is_none() => Err(NoOutcome::Killed(LossCause::Unsupervised)),
+            None if kill_reason.is_none() => Err(RunError::Killed(LossCause::Unsupervised)),
             mut exit => {
                 let launcher_failed = matches!(exit, Some(ExitReport::NotLaunched { .. }));
                 if let Some(ExitReport::Ended { memory_peak_bytes, .. }) = &mut exit
@@ -186,7 +178,7 @@ impl Runner {
                 outcome.warnings.extend(killed);
                 let work = (supervisor.work(), is_folder_clean);
                 let outcome = files.add_to(outcome, work, &workdir, running, &held.capture).await;
-                Ok(Ended { outcome, launcher_failed })
+                if launcher_failed { Err(RunError::NotLaunched(Box::new(outcome))) } else { Ok(outcome) }
             }
         };
         if is_reusable {

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use protocol::{FailureReason, Outcome};
 use tokio::sync::watch;
 
-use super::no_outcome::NoOutcome;
+use super::run_error::RunError;
 use crate::os::moment::Moment;
 
 /// Error text of a cancelled attempt.
@@ -81,10 +81,10 @@ impl RunningAttempt {
     }
 
     /// Waits until an attempt that runs no program at that time is cancelled or to be handed over.
-    pub(crate) async fn interrupted(&self) -> Result<Outcome, NoOutcome> {
+    pub(crate) async fn interrupted(&self) -> Result<Outcome, RunError> {
         tokio::select! {
             outcome = self.cancelled() => Ok(outcome),
-            () = self.handover() => Err(NoOutcome::HandedOver(None)),
+            () = self.handover() => Err(RunError::HandedOver(None)),
         }
     }
 

@@ -10,7 +10,7 @@ use protocol::{FileKind, FileSum, JobExtensions, JobSpec, StoredFile};
 
 use super::input_files::lacks;
 use crate::plan::{PayloadKind, Surroundings};
-use crate::runner::no_outcome::InputError;
+use crate::runner::run_error::RunError;
 
 fn is_shared(file: &StoredFile) -> bool {
     file.kind == FileKind::Plain && file.name.starts_with(INPUT_PREFIX)
@@ -30,7 +30,7 @@ pub(crate) async fn provide<'a>(
     spec: &'a JobSpec,
     kind: PayloadKind,
     around: &mut Surroundings,
-) -> Result<Cow<'a, JobExtensions>, InputError> {
+) -> Result<Cow<'a, JobExtensions>, RunError> {
     let job = &spec.extensions;
     let sums = sums_of(spec, kind);
     // A sandbox hides the store.

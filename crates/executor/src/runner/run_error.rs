@@ -6,7 +6,7 @@ use std::sync::Arc;
 use protocol::closed_folders::ClosedFolder;
 use protocol::secret::SecretName;
 use protocol::workdir_id::WorkdirId;
-use protocol::{FileLack, FileSum, JobSpec, LossCause, hung_folders};
+use protocol::{FailureReason, FileLack, FileSum, JobSpec, LossCause, Outcome, hung_folders};
 
 use super::program::HandedProgram;
 use super::shares::Unanswered;
@@ -83,10 +83,14 @@ pub(crate) struct NeededFile {
     pub(crate) folder_bytes: u64,
 }
 
-/// Why an attempt has no outcome, for reasons that are not the job's fault.
+/// Why the program of an attempt has not run to its end here.
 #[derive(Debug)]
-pub(crate) enum NoOutcome {
-    /// The attempt has not started.
+pub(crate) enum RunError {
+    /// The job fails without it.
+    Failed(Box<Outcome>),
+    /// Its launcher has failed. So does the job, unless the node is to blame.
+    NotLaunched(Box<Outcome>),
+    /// Another node, or this one later, may be able to start it.
     NotStarted(NotStarted),
     /// The program was killed.
     Killed(LossCause),
@@ -94,14 +98,16 @@ pub(crate) enum NoOutcome {
     HandedOver(Option<Box<HandedProgram>>),
 }
 
-/// Why the start of a program could not be prepared.
-pub(crate) enum InputError {
-    /// Another node, or this one later, may be able to.
-    Lacks(NotStarted),
-    /// The fault of the job. The text is its error.
-    Invalid(String),
-    /// The launcher of its build has failed with this error.
-    NotLaunched(String),
+impl RunError {
+    /// The fault of the job.
+    pub(super) fn invalid(error: String) -> Self {
+        Self::Failed(Box::new(Outcome::failure(FailureReason::Exit, error)))
+    }
+
+    /// The node lacks something that every program needs.
+    pub(super) fn lacks(what: impl Into<String>) -> Self {
+        Self::NotStarted(NotStarted::Lacks(what.into()))
+    }
 }
 
 /// Returns what a node lacks that could not start a supervisor. This is always the node's fault.
@@ -110,8 +116,8 @@ pub(crate) fn without_supervisor(error: &Error) -> String {
 }
 
 /// What the node lacks if a path that the job needs has not answered.
-pub(super) fn unanswered(spec: &JobSpec, why: Unanswered) -> InputError {
-    InputError::Lacks(match why {
+pub(super) fn unanswered(spec: &JobSpec, why: Unanswered) -> RunError {
+    RunError::NotStarted(match why {
         Unanswered::Hung(folder) => NotStarted::hung(spec, folder),
         Unanswered::Slow => NotStarted::Slow,
         Unanswered::NoThread => NotStarted::Lacks(FREE_THREAD.to_owned()),
