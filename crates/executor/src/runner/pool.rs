@@ -137,8 +137,10 @@ impl SupervisorPool {
         let folder = self.folders.join(self.next_folder.fetch_add(1, Ordering::Relaxed).to_string());
         let (executable, records) = (self.executable.clone(), self.records.clone());
         // Blocks for some milliseconds.
-        let started = spawn_blocking(move || Supervisor::start(&executable, &records, folder)).await;
-        started.unwrap_or_else(|error| Err(io::Error::other(error)))
+        let start = move || {
+            Supervisor::start(&executable, &records, folder.clone()).inspect_err(|_| remove(&folder, None))
+        };
+        spawn_blocking(start).await?
     }
 
     /// Keeps a supervisor for later attempts. Its last attempt must have ended and left nothing behind.
@@ -164,7 +166,7 @@ impl SupervisorPool {
     /// Ends the containers that a supervisor has left behind. The processes of its attempt must be gone.
     pub(crate) async fn end_left_containers(&self, supervisor: &Supervisor) {
         let all_records = self.records.with_file_name(RECORDS_FOLDER);
-        let pid = supervisor.pid;
+        let pid = supervisor.state.pid;
         let _ = spawn_blocking(move || leftovers::end_of_supervisor(&all_records, pid)).await;
     }
 
@@ -177,7 +179,7 @@ impl SupervisorPool {
         };
         for (_, supervisor) in idle {
             supervisor.close_socket();
-            remove(&supervisor.folder, Some(&supervisor.record));
+            remove(&supervisor.state.folder, Some(&supervisor.state.record));
         }
     }
 
@@ -225,114 +227,61 @@ pub(crate) struct Supervisor {
     socket: UnixStream,
     /// The same socket, through which a stop reaches the supervisor without the async runtime.
     stop_socket: Arc<StdStream>,
-    pid: i32,
-    start_ticks: u64,
-    record: PathBuf,
-    /// Contains the program's folder.
-    folder: PathBuf,
-    /// Number of programs started so far.
-    starts: u32,
-    /// What has arrived of its report.
-    received: Vec<u8>,
+    state: SupervisorState,
     /// That of its last program.
     key: Option<PreloadKey>,
 }
 
-/// A [`Supervisor`] in a handover.
+/// What a handover keeps of a supervisor beside its socket.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct HandedSupervisor {
-    socket: Descriptor,
+pub(crate) struct SupervisorState {
     pid: i32,
     start_ticks: u64,
     record: PathBuf,
+    /// Contains the program's folder.
     pub(crate) folder: PathBuf,
+    /// Number of programs started so far.
     starts: u32,
+    /// What has arrived of its report.
     received: Vec<u8>,
 }
 
-impl HandedSupervisor {
-    pub(crate) fn adopt(self) -> io::Result<Supervisor> {
-        let Self { socket, pid, start_ticks, record, folder, starts, received } = self;
-        let socket: StdStream = socket.take()?;
-        let (stop_socket, socket) = (Arc::new(socket.try_clone()?), UnixStream::from_std(socket)?);
-        Ok(Supervisor {
-            child: None,
-            socket,
-            stop_socket,
-            pid,
-            start_ticks,
-            record,
-            folder,
-            starts,
-            received,
-            key: None,
-        })
-    }
-}
-
 impl Supervisor {
-    pub(crate) fn hand_over(self) -> io::Result<HandedSupervisor> {
-        let Self { child, socket, pid, start_ticks, record, folder, starts, received, .. } = self;
-        // The runtime would reap it, and then its pid could name another process.
-        std::mem::forget(child);
-        let socket = Descriptor::new(socket.into_std()?);
-        Ok(HandedSupervisor { socket, pid, start_ticks, record, folder, starts, received })
+    pub(crate) fn new(socket: StdStream, state: SupervisorState, child: Option<Child>) -> io::Result<Self> {
+        let stop_socket = Arc::new(socket.try_clone()?);
+        Ok(Self { child, socket: UnixStream::from_std(socket)?, stop_socket, state, key: None })
     }
 
-    /// Starts a supervisor and records it on disk.
+    pub(crate) fn hand_over(self) -> io::Result<(Descriptor, SupervisorState)> {
+        // The runtime would reap it, and then its pid could name another process.
+        std::mem::forget(self.child);
+        Ok((Descriptor::new(self.socket.into_std()?), self.state))
+    }
+
+    /// Starts a supervisor and records it on disk. After an error it reads end of file, and exits.
     fn start(executable: &Path, records: &Path, folder: PathBuf) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
-        let started = Self::start_in(executable, records, &folder);
-        if started.is_err() {
-            remove(&folder, None);
-        }
-        started
-    }
-
-    fn start_in(executable: &Path, records: &Path, folder: &Path) -> io::Result<Self> {
         let (ours, theirs) = StdStream::pair()?;
-        let stop_socket = Arc::new(ours.try_clone()?);
         ours.set_nonblocking(true)?;
-        let socket = UnixStream::from_std(ours)?;
-        let mut child = Command::new(executable)
-            .arg("keeper")
-            .env_clear()
-            .current_dir(folder)
-            .stdin(Stdio::from(OwnedFd::from(theirs)))
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()?;
-        let pid = child
-            .id()
-            .and_then(|id| i32::try_from(id).ok())
-            .ok_or_else(|| io::Error::other("it has no pid"))?;
-        match orphans::record_supervisor(records, pid) {
-            Ok((record, start_ticks)) => {
-                let (child, folder, received) = (Some(child), folder.to_path_buf(), Vec::new());
-                Ok(Self {
-                    child,
-                    socket,
-                    stop_socket,
-                    pid,
-                    start_ticks,
-                    record,
-                    folder,
-                    starts: 0,
-                    received,
-                    key: None,
-                })
-            }
-            Err(error) => {
-                // Without a record the supervisor must not start a program. It has no child processes yet.
-                child.start_kill()?;
-                Err(error)
-            }
-        }
+        let mut command = Command::new(executable);
+        command.arg("keeper").env_clear().current_dir(&folder).stdin(OwnedFd::from(theirs));
+        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        let pid = child.id().ok_or_else(|| io::Error::other("it has no pid"))?.cast_signed();
+        let (record, start_ticks) = orphans::record_supervisor(records, pid)?;
+        let state = SupervisorState {
+            pid,
+            start_ticks,
+            record: record.clone(),
+            folder,
+            starts: 0,
+            received: Vec::new(),
+        };
+        Self::new(ours, state, Some(child)).inspect_err(|_| drop(std::fs::remove_file(record)))
     }
 
     /// Sends a start request with the pipes to which the program prints.
     async fn send_start(&mut self, message: &[u8], outputs: &[PipeWriter; 2]) -> io::Result<()> {
-        self.starts = self.starts.wrapping_add(1);
+        self.state.starts = self.state.starts.wrapping_add(1);
         let [stdout, stderr] = outputs;
         let sending = async {
             let send = || descriptors::send(self.socket.as_fd(), message, &[stdout.as_fd(), stderr.as_fd()]);
@@ -344,9 +293,9 @@ impl Supervisor {
 
     /// Waits until the report on the program that was started last has arrived, or cannot arrive any more. May be cancelled.
     pub(crate) async fn wait_for_report(&mut self) {
-        while matches!(control::framed(&self.received), Ok(None)) {
-            self.received.reserve(REPORT_BYTES);
-            if !self.socket.read_buf(&mut self.received).await.is_ok_and(|read| read > 0) {
+        while matches!(control::framed(&self.state.received), Ok(None)) {
+            self.state.received.reserve(REPORT_BYTES);
+            if !self.socket.read_buf(&mut self.state.received).await.is_ok_and(|read| read > 0) {
                 return;
             }
         }
@@ -355,12 +304,12 @@ impl Supervisor {
     /// Returns the report, if it has arrived.
     pub(crate) fn take_report(&mut self) -> Option<AttemptReport> {
         let report = self.report();
-        self.received = Vec::new();
+        self.state.received = Vec::new();
         report
     }
 
     fn report(&self) -> Option<AttemptReport> {
-        control::parse_report(control::framed(&self.received).ok()??).ok()
+        control::parse_report(control::framed(&self.state.received).ok()??).ok()
     }
 
     /// Whether the report has arrived, and tells of a success.
@@ -372,7 +321,7 @@ impl Supervisor {
     /// Asks the supervisor to send TERM, and KILL after the grace period.
     pub(crate) async fn terminate(&mut self) {
         // A write fails only if the supervisor has exited. Then its report fails too.
-        let _ = self.socket.write_all(&control::term_message(self.starts)).await;
+        let _ = self.socket.write_all(&control::term_message(self.state.starts)).await;
     }
 
     pub(crate) fn stop_socket(&self) -> Arc<StdStream> {
@@ -380,17 +329,17 @@ impl Supervisor {
     }
 
     pub(crate) fn pid(&self) -> i32 {
-        self.pid
+        self.state.pid
     }
 
     /// Returns the program's folder.
     pub(crate) fn work(&self) -> PathBuf {
-        self.folder.join(WORK)
+        self.state.folder.join(WORK)
     }
 
     /// Removes what the last program left in its folder. Returns false if that fails.
     pub(crate) async fn remove_left_files(&self) -> bool {
-        let folder = self.folder.clone();
+        let folder = self.state.folder.clone();
         let removed = spawn_blocking(move || folders::remove(&folder)).await;
         matches!(removed, Ok(Ok(())))
     }
@@ -398,13 +347,13 @@ impl Supervisor {
     /// Kills all processes of an attempt that the supervisor has left behind. Adds those that survive to `stuck`.
     pub(crate) async fn kill_left_processes(&self, stuck: &StuckProcesses) {
         // Must run before the supervisor is reaped: until then, its pid cannot name another session.
-        let sessions = OrphanSessions::from([(self.pid, self.start_ticks)]);
-        let folder = self.folder.clone();
+        let sessions = OrphanSessions::from([(self.state.pid, self.state.start_ticks)]);
+        let folder = self.state.folder.clone();
         let killed = spawn_blocking(move || orphans::kill_all(&sessions, &folder, SWEEP_TIMEOUT)).await;
         let left = killed.unwrap_or_default();
         if !left.is_empty() {
             tracing::warn!(
-                keeper = self.pid,
+                keeper = self.state.pid,
                 left = left.len(),
                 "processes of an attempt could not be killed"
             );
@@ -417,10 +366,10 @@ impl Supervisor {
         self.close_socket();
         if timeout(EXIT_TIMEOUT, self.reap()).await.is_err() {
             // It is not reaped, so the pid is still its own.
-            let _ = kill(Pid::from_raw(self.pid), Signal::SIGKILL);
+            let _ = kill(Pid::from_raw(self.state.pid), Signal::SIGKILL);
             let _ = timeout(EXIT_TIMEOUT, self.reap()).await;
         }
-        let _ = spawn_blocking(move || remove(&self.folder, Some(&self.record))).await;
+        let _ = spawn_blocking(move || remove(&self.state.folder, Some(&self.state.record))).await;
     }
 
     async fn reap(&mut self) {
@@ -428,7 +377,8 @@ impl Supervisor {
             let _ = child.wait().await;
             return;
         }
-        while waitpid(Pid::from_raw(self.pid), Some(WaitPidFlag::WNOHANG)) == Ok(WaitStatus::StillAlive) {
+        while waitpid(Pid::from_raw(self.state.pid), Some(WaitPidFlag::WNOHANG)) == Ok(WaitStatus::StillAlive)
+        {
             tokio::time::sleep(EXIT_PAUSE).await;
         }
     }

@@ -11,12 +11,13 @@ use tokio::net::unix::pipe::Receiver;
 
 use super::{ExpectedFiles, Held, PreparedFolder, ProgramTimes, Runner, RunningAttempt, StartedProgram};
 use crate::os::descriptors::Descriptor;
-use crate::runner::pool::{HandedSupervisor, OutputPipes};
+use crate::runner::pool::{OutputPipes, Supervisor, SupervisorState};
 
 /// All of a [`StartedProgram`] but its output.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct HandedProgram {
-    supervisor: HandedSupervisor,
+    socket: Descriptor,
+    supervisor: SupervisorState,
     stdout: Descriptor,
     stderr: Descriptor,
     times: ProgramTimes,
@@ -29,8 +30,10 @@ pub(crate) struct HandedProgram {
 
 impl StartedProgram {
     pub(super) fn hand_over(self) -> io::Result<HandedProgram> {
+        let (socket, supervisor) = self.supervisor.hand_over()?;
         Ok(HandedProgram {
-            supervisor: self.supervisor.hand_over()?,
+            socket,
+            supervisor,
             stdout: Descriptor::new(self.pipes.stdout.into_nonblocking_fd()?),
             stderr: Descriptor::new(self.pipes.stderr.into_nonblocking_fd()?),
             times: self.times,
@@ -75,7 +78,7 @@ impl Runner {
         let packages = job.spec.extensions.packages.iter();
         let capture = self.outputs.capture(job.attempt);
         Ok(Box::new(StartedProgram {
-            supervisor: handed.supervisor.adopt()?,
+            supervisor: Supervisor::new(handed.socket.take()?, handed.supervisor, None)?,
             pipes: OutputPipes { stdout: receiver(handed.stdout)?, stderr: receiver(handed.stderr)? },
             times: handed.times,
             files: ExpectedFiles { store: self.settings.files.clone(), is_chunk, ..handed.files },
