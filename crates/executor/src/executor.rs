@@ -37,7 +37,6 @@ use crate::runner::run_error::{NotStarted, RunError};
 use crate::runner::running::{RunningAttempt, StopLevel};
 use crate::runner::settings::{ExecutorSettings, SCRIPTS};
 use crate::runner::{Assignment, Runner};
-use crate::supervisor::docker::setup::DockerLink;
 pub use handover::ExecutorHandover;
 use handover::HandedAttempt;
 use lacks::LackState;
@@ -209,13 +208,6 @@ impl Executor {
     pub fn ages(&self) -> Vec<(AttemptRef, Duration)> {
         let state = self.shared.state.lock();
         state.running.iter().map(|(attempt, running)| (*attempt, running.began.elapsed())).collect()
-    }
-
-    /// To be called after a handover to an earlier release, which would take the calls of `docker` for commands of its own.
-    pub fn bypass_docker_link(&self) {
-        if let Some(Err(error)) = self.shared.runner.docker.as_ref().map(DockerLink::bypass) {
-            tracing::warn!(%error, "running jobs may be unable to call docker");
-        }
     }
 
     /// Kills all attempts at once and waits up to 5 s until they are gone. Sends no events afterwards. Must not be

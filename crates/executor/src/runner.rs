@@ -65,7 +65,7 @@ pub(crate) struct Runner {
     outputs: AttemptOutputs,
     pub(crate) shares: Arc<Shares>,
     launchers: Launchers,
-    pub(crate) docker: Option<DockerLink>,
+    docker: Option<DockerLink>,
     pub(crate) environments: Arc<Environments>,
     builds: Mutex<packages::Builds>,
     /// The number of builds that may have processes.

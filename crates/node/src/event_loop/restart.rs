@@ -67,9 +67,6 @@ impl EventLoop {
             return false;
         }
         let Some(executor) = self.driver.executor.hand_over().await else { return false };
-        if restarts.goes_back() {
-            self.driver.executor.bypass_docker_link();
-        }
         let mut ends = Vec::new();
         while let Ok(event) = self.receivers.executor.try_recv() {
             self.driver.on_executor_event(event, &self.core, &mut ends);

@@ -62,8 +62,6 @@ pub struct Restarts {
     /// Where the program is installed.
     program: OnceLock<PathBuf>,
     is_wanted: AtomicBool,
-    /// The program that was last checked is of an earlier release.
-    goes_back: AtomicBool,
     /// The attempts, between the run that hands them over and the one that takes them.
     work: Mutex<Option<HandedWork>>,
     /// Clients of [`local`] that wait for the end of the restart.
@@ -96,10 +94,6 @@ impl Restarts {
 
     pub(crate) fn is_wanted(&self) -> bool {
         self.is_wanted.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn goes_back(&self) -> bool {
-        self.goes_back.load(Ordering::Relaxed)
     }
 
     pub(crate) fn put_work(&self, work: HandedWork) {
@@ -174,7 +168,6 @@ async fn check_program(context: &NodeContext, level: u16) -> Result<NextProgram,
     };
     let path = context.handle.restarts.program();
     let plan = StartPlan::ask(path).await.map_err(invalid)?;
-    context.handle.restarts.goes_back.store(plan.is_older(), Ordering::Relaxed);
     plan.may_follow(&context.settings, level).map_err(invalid)?;
     Ok(NextProgram { path: path.into(), version: plan.version })
 }

@@ -118,17 +118,6 @@ fn a_typed_command_with_the_path_of_docker_gets_the_link_also_in_a_chunk() {
 }
 
 #[test]
-fn a_bypassed_link_is_the_real_docker_until_the_next_start() {
-    let docker = Docker::new();
-    let node = docker.node("scratch");
-    node.executor.bypass_docker_link();
-    assert_eq!(fs::read_link(node.scratch.join("docker-link/docker")).unwrap(), docker.path("docker"));
-    drop(node);
-    docker.node("scratch").run_to_end(1, docker.job("docker run image"));
-    assert_eq!(docker.states("usual"), ["exited"]);
-}
-
-#[test]
 fn containers_end_at_the_daemon_that_their_job_has_named() {
     let docker = Docker::new();
     let script = "docker -H one run --rm image; DOCKER_HOST=two docker run image";

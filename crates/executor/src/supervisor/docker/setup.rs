@@ -36,7 +36,6 @@ impl DockerSettings {
 #[derive(Debug)]
 pub(crate) struct DockerLink {
     settings: DockerSettings,
-    folder: PathBuf,
     records: PathBuf,
     _retries: RetryThread,
 }
@@ -67,21 +66,13 @@ impl DockerLink {
         write_link(&folder.join(NODE_DOCKER))?;
         let records = scratch.join(RECORDS_FOLDER);
         let retries = RetryThread::start(&records)?;
-        Ok(Self { settings: settings.clone(), folder, records, _retries: retries })
+        Ok(Self { settings: settings.clone(), records, _retries: retries })
     }
 
     /// What the link must know of an attempt.
     pub(crate) fn job(&self, attempt: AttemptRef, memory_bytes: u64) -> DockerJob {
         let DockerSettings { program, cluster } = self.settings.clone();
         DockerJob { cluster, attempt, memory_bytes, program, records: self.records.clone() }
-    }
-
-    /// Makes the link the real `docker`, for the jobs that continue under a release without links.
-    pub(crate) fn bypass(&self) -> Result<()> {
-        let link = self.folder.join(DOCKER);
-        let draft = new_draft(&link);
-        symlink(&self.settings.program, &draft)?;
-        fs::rename(draft, link)
     }
 }
 
@@ -90,7 +81,8 @@ fn write_link(link: &Path) -> Result<()> {
     // This leads to the running program even after its file is replaced, and to the next one after a restart.
     let program = format!("{PROC}/{}/exe", std::process::id());
     // A script stays `docker` for a caller that resolves symbolic links. A shell as its interpreter would drop some variables.
-    let draft = new_draft(link);
+    let draft = link.with_extension("new");
+    let _ = fs::remove_file(&draft);
     fs::write(&draft, format!("#!{program} {LINK_ARGUMENT}\n"))?;
     fs::set_permissions(&draft, fs::Permissions::from_mode(0o755))?;
     if access(&draft, AccessFlags::X_OK).is_err() {
@@ -99,10 +91,4 @@ fn write_link(link: &Path) -> Result<()> {
         symlink(program, &draft)?;
     }
     fs::rename(draft, link)
-}
-
-fn new_draft(link: &Path) -> PathBuf {
-    let draft = link.with_extension("new");
-    let _ = fs::remove_file(&draft);
-    draft
 }

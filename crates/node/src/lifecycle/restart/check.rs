@@ -80,10 +80,6 @@ impl StartPlan {
         })
     }
 
-    pub(super) fn is_older(&self) -> bool {
-        self.level < protocol::LEVEL
-    }
-
     /// Checks that the plan can follow a node with these settings, in a cluster of this level.
     pub(super) fn may_follow(&self, now: &Settings, level: u16) -> Result<(), String> {
         if self.level < level || !self.records.contains(&record::VERSION) {
