@@ -12,6 +12,7 @@ pub(crate) mod reaping;
 pub(crate) mod remaining;
 pub(crate) mod search;
 pub(crate) mod shortage;
+pub(crate) mod signals;
 pub(crate) mod spawn;
 pub(crate) mod stuck;
 pub(crate) mod usage;

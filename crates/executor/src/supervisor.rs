@@ -25,14 +25,13 @@ mod watch;
 
 use std::env;
 use std::fs;
-use std::io::{Result, Write};
+use std::io::Result;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Instant;
 
 use nix::poll::PollTimeout;
-use nix::sys::prctl::set_child_subreaper;
 use nix::sys::signal::Signal;
 use nix::unistd::{close, setsid};
 
@@ -42,7 +41,7 @@ use self::fork_server::ForkServer;
 use self::inherited::{InheritedLimits, TASKS};
 use self::memory::{MemoryMeter, OomKillCounter};
 use self::script_memory::ScriptMemory;
-use self::watch::{WatchEnd, WatchedProgram};
+use self::watch::WatchedProgram;
 use crate::os::attempt_cgroup::AttemptCgroup;
 use crate::os::shortage::lacking;
 use crate::plan::control::{AttemptReport, ExitReport, MemoryKill, NOT_LAUNCHED};
@@ -58,20 +57,12 @@ const NICE: i32 = 10;
 /// Runs the supervisor.
 #[must_use]
 pub fn main() -> ExitCode {
-    let run = |mut supervisor: Supervisor| {
-        let ended = supervisor.run();
-        drop(supervisor.server);
-        supervisor.limits.end();
-        ended
-    };
-    match Supervisor::new().and_then(run) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            // If the node is gone, nobody reads this.
-            let _ = writeln!(std::io::stderr(), "keeper: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    // Nobody reads its standard error.
+    let Ok(mut supervisor) = Supervisor::new() else { return ExitCode::FAILURE };
+    supervisor.run();
+    drop(supervisor.server);
+    supervisor.limits.end();
+    ExitCode::SUCCESS
 }
 
 /// Lowers the priority of the calling thread, and of what it starts, below the node's.
@@ -114,7 +105,6 @@ impl Supervisor {
     fn new() -> Result<Self> {
         close_inherited();
         setsid()?;
-        set_child_subreaper(true)?;
         let folder = AttemptFolder::new(env::current_dir()?);
         let oom_kills = OomKillCounter::new(Path::new("/"));
         let limits = InheritedLimits::new();
@@ -123,30 +113,18 @@ impl Supervisor {
     }
 
     /// Runs programs until the node closes the socket or asks the supervisor to stop.
-    fn run(&mut self) -> Result<()> {
-        loop {
-            let wakeup = self.node.wait(None, PollTimeout::NONE)?;
-            if wakeup.must_stop {
-                return Ok(());
-            }
-            if !wakeup.has_message {
-                continue;
-            }
-            let start = match self.node.receive() {
-                Ok(NodeMessage::Start(start)) => start,
-                // The program had ended before the node asked for its end.
-                Ok(NodeMessage::Term(_)) => continue,
-                Err(_) => return Ok(()),
-            };
-            let report = self.run_program(*start)?;
-            // Sending fails if the node is gone or has closed its socket. After an abandoned watch, neither is an error.
+    fn run(&mut self) {
+        while let Ok(message) = self.node.wait(None, PollTimeout::NONE) {
+            // A program may have ended before the node asked for its end.
+            let Some(NodeMessage::Start(start)) = message else { continue };
+            let report = self.run_program(*start);
             if self.node.send(&report).is_err() || !report.is_reusable {
-                return Ok(());
+                return;
             }
         }
     }
 
-    fn run_program(&mut self, start: ProgramStart) -> Result<AttemptReport> {
+    fn run_program(&mut self, start: ProgramStart) -> AttemptReport {
         self.starts = self.starts.wrapping_add(1);
         let is_small = start.bytes <= REUSE_BYTES;
         let Limits { memory_bytes: limit_bytes, kill_grace, kill_after, is_ephemeral, .. } =
@@ -169,7 +147,7 @@ impl Supervisor {
                 cgroup.iter().for_each(AttemptCgroup::remove);
                 let exit = not_started(&start, &error);
                 let is_folder_clean = self.folder.is_reusable();
-                return Ok(AttemptReport { exit, is_folder_clean, is_reusable: is_small, killed: None });
+                return AttemptReport { exit, is_folder_clean, is_reusable: is_small, killed: None };
             }
         };
         // The pipes stay open until the report, so that the node wakes up once for their ends and for that.
@@ -182,7 +160,7 @@ impl Supervisor {
         program.script_memory = script_memory;
         program.cgroup_peak = peak;
         program.kill_after = kill_after;
-        let has_ended = program.watch().is_ok_and(|end| end == WatchEnd::Ended);
+        let has_ended = program.watch().is_ok();
         program.note_usage();
         let signal_wait = is_ephemeral.then(|| program.signal_wait());
         let killed = if has_ended { program.left_running() } else { None };
@@ -195,14 +173,14 @@ impl Supervisor {
         }
         let left = containers::end(&self.docker, &mut program, has_ended, killed.is_some()) || left;
         let kernel_killed = || killed_in_cgroup || self.oom_kills.has_killed();
-        let is_reusable = is_small && !left && has_ended && !self.node.was_signalled();
-        Ok(AttemptReport {
+        let is_reusable = is_small && !left && has_ended && !self.node.signals.is_stopped();
+        AttemptReport {
             exit: exit_report(&mut program, left, limit_bytes, kernel_killed),
             // Without its node, the supervisor changes nothing on disk.
             is_folder_clean: is_reusable && self.folder.is_reusable(),
             is_reusable,
             killed,
-        })
+        }
     }
 }
 

@@ -20,10 +20,11 @@ use protocol::chunk_rounds::{MOVES_VARIABLE, ROUND_VARIABLE};
 use protocol::limits::OUTPUT_HEAD_BYTES;
 
 use self::folder::ChunkFolder;
-use self::process::{ItemProcess, Signals};
+use self::process::{ItemProcess, pause};
 use self::temporary::TemporaryFolders;
 use super::docker::job::SupervisedJob;
 use crate::os::search::is_program;
+use crate::os::signals::Signals;
 use crate::output::mask::SecretMask;
 use crate::plan::control::failure;
 use crate::plan::warnings::{files_discarded, processes_killed};
@@ -77,7 +78,7 @@ struct ChunkRunner<'a> {
 
 impl<'a> ChunkRunner<'a> {
     fn new(plan: &'a Plan) -> Result<Self> {
-        let signals = Signals::new()?;
+        let signals = Signals::new(nix::sys::signal::SIGTERM.into())?;
         let mut env = own_variables();
         let top = env.get("UNDERSTUDY_DIR").ok_or_else(|| Error::other("it is started by a node"))?.clone();
         let folder = ChunkFolder::open(top.as_ref(), plan)?;
@@ -131,7 +132,7 @@ impl<'a> ChunkRunner<'a> {
                     self.print_if_room(&record.to_bytes())?;
                     open.push(item);
                 }
-                self.signals.exit_if_stopped()?;
+                pause(&self.signals, Duration::ZERO)?;
                 if shown_at.elapsed() >= PROGRESS_PAUSE {
                     shown_at = Instant::now();
                     print_progress(self.done, plan.items.len())?;
@@ -140,7 +141,7 @@ impl<'a> ChunkRunner<'a> {
             if open.is_empty() || self.moves {
                 break;
             }
-            self.signals.pause(Duration::from_millis(plan.retries.pause_ms(round)))?;
+            pause(&self.signals, Duration::from_millis(plan.retries.pause_ms(round)))?;
         }
         self.folder.close();
         let failed = self.failed + open.len();
@@ -211,6 +212,8 @@ impl<'a> ChunkRunner<'a> {
         };
         record.warnings.clone_from(&start.warnings);
         std::env::set_current_dir(self.folder.current())?;
+        // A stop that came while the inputs were copied must not start the item.
+        pause(&self.signals, Duration::ZERO)?;
         let began = Instant::now();
         let began_at = SystemTime::now();
         let exit = ItemProcess::start(&start, &self.folder.script(), &self.mask, &self.signals)?.wait()?;

@@ -29,15 +29,6 @@ const SIGNAL_WAIT: Duration = Duration::from_millis(500);
 /// The longest such wait, for a program that has run long.
 const LONGEST_SIGNAL_WAIT: Duration = Duration::from_secs(1);
 
-/// Why the supervisor stopped watching the program.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum WatchEnd {
-    /// The program has ended, or exceeded its memory limit. The supervisor has not reaped it, so that its pid still names its process group.
-    Ended,
-    /// The node is gone or has asked to kill everything.
-    Abandoned,
-}
-
 /// A running program, and what is known of it.
 pub(super) struct WatchedProgram<'a> {
     pid: Pid,
@@ -100,16 +91,17 @@ impl<'a> WatchedProgram<'a> {
         }
     }
 
-    /// Waits for the program's end. Passes on the node's request to end it.
-    pub(super) fn watch(&mut self) -> Result<WatchEnd> {
+    /// Waits until the program has ended or exceeded its memory limit, and passes on the node's request to end it. It is not reaped, so
+    /// that its pid still names its process group. Fails if the node is gone or has asked to kill everything.
+    pub(super) fn watch(&mut self) -> Result<()> {
         loop {
             if self.reap_orphans()? && !self.is_group_ending() {
-                return Ok(WatchEnd::Ended);
+                return Ok(());
             }
             let now = Instant::now();
             if self.kill_at.is_some_and(|at| at <= now) {
                 if self.launch.is_some() {
-                    return Ok(WatchEnd::Ended);
+                    return Ok(());
                 }
                 self.kill_at = None;
                 let _ = killpg(self.pid, Signal::SIGKILL);
@@ -121,19 +113,12 @@ impl<'a> WatchedProgram<'a> {
             self.limit_memory(now);
             if self.memory.is_some() && self.script_memory.is_none() {
                 // `kill_remaining` kills the program at once. During a grace period it could take more memory.
-                return Ok(WatchEnd::Ended);
+                return Ok(());
             }
-            let wakeup = self.node.wait(self.server.socket(), self.timeout(now)?)?;
-            if wakeup.must_stop {
-                return Ok(WatchEnd::Abandoned);
-            }
-            if wakeup.has_message {
-                match self.node.receive() {
-                    Ok(NodeMessage::Term(number)) if number == self.start_number => self.terminate(),
-                    Ok(NodeMessage::Term(_)) => {}
-                    // A node starts the next program only after the report on this one.
-                    Ok(NodeMessage::Start(_)) | Err(_) => return Ok(WatchEnd::Abandoned),
-                }
+            match self.node.wait(self.server.socket(), self.timeout(now)?)? {
+                Some(NodeMessage::Term(number)) if number == self.start_number => self.terminate(),
+                Some(NodeMessage::Term(_)) | None => {}
+                Some(NodeMessage::Start(_)) => return Err(Error::other("a start before the report")),
             }
         }
     }
@@ -324,7 +309,7 @@ impl<'a> WatchedProgram<'a> {
 
 impl Remaining for WatchedProgram<'_> {
     fn pause(&mut self, timeout_ms: u16) {
-        self.node.wait_for_signal(timeout_ms);
+        let _ = self.node.signals.wait(&[], timeout_ms.into());
     }
 
     /// A fork server stays.

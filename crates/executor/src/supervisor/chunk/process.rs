@@ -1,22 +1,19 @@
 //! The processes of one item. None of them lives when the next item starts.
 
-use std::cell::Cell;
 use std::io::{self, PipeReader, PipeWriter, Read as _, Result};
 use std::os::fd::AsFd as _;
 use std::path::Path;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use nix::errno::Errno;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::prctl::set_child_subreaper;
+use nix::poll::PollTimeout;
 use nix::sys::signal::{SigSet, Signal, killpg, raise};
-use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::Pid;
 use protocol::limits::{OUTPUT_HEAD_BYTES, OUTPUT_TAIL_BYTES, STDERR_TAIL_BYTES};
 
 use crate::os::reaping::{Reaped, reap};
 use crate::os::remaining::{KilledProcesses, Remaining, descendants};
+use crate::os::signals::Signals;
 use crate::output::head_and_tail::{HeadAndTail, Output};
 use crate::output::mask::SecretMask;
 use crate::plan::StartPlan;
@@ -27,50 +24,17 @@ const PIECE_BYTES: usize = 16 << 10;
 /// Most reads after the end of all processes. They empty the largest pipe, but end although a process outside may hold it.
 const LAST_READS: usize = 128;
 
-/// The ends of child processes, and the request to stop.
-pub(super) struct Signals {
-    file: SignalFd,
-    is_stopped: Cell<bool>,
-}
-
-impl Signals {
-    /// Also makes this process the parent of all orphans below it, so that it knows what an item leaves running.
-    pub(super) fn new() -> Result<Self> {
-        set_child_subreaper(true)?;
-        let signals: SigSet = [Signal::SIGCHLD, Signal::SIGTERM].into_iter().collect();
-        signals.thread_block()?;
-        let file = SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
-        Ok(Self { file, is_stopped: Cell::new(false) })
+/// Sleeps while no item runs. SIGTERM ends the process at once, also if it came earlier: by that signal, the node tells that a job was
+/// stopped and has not failed.
+pub(super) fn pause(signals: &Signals, duration: Duration) -> Result<()> {
+    let term = SigSet::from(Signal::SIGTERM);
+    term.thread_unblock()?;
+    if signals.is_stopped() {
+        raise(Signal::SIGTERM)?;
+        return Err(io::Error::other("it was stopped"));
     }
-
-    pub(super) fn is_stopped(&self) -> bool {
-        self.is_stopped.get()
-    }
-
-    fn read(&self) -> Result<()> {
-        while let Some(signal) = self.file.read_signal()? {
-            self.is_stopped.set(self.is_stopped() || signal.ssi_signo == Signal::SIGTERM as u32);
-        }
-        Ok(())
-    }
-
-    /// After SIGTERM, ends this process by that signal. The node tells by it that a job was stopped and has not failed.
-    pub(super) fn exit_if_stopped(&self) -> Result<()> {
-        if self.is_stopped() {
-            SigSet::empty().thread_set_mask()?;
-            raise(Signal::SIGTERM)?;
-            return Err(io::Error::other("it was stopped"));
-        }
-        Ok(())
-    }
-
-    /// Sleeps while no item runs. SIGTERM ends the process at once.
-    pub(super) fn pause(&self, duration: Duration) -> Result<()> {
-        let term = SigSet::from(Signal::SIGTERM);
-        term.thread_unblock()?;
-        std::thread::sleep(duration);
-        Ok(term.thread_block()?)
-    }
+    std::thread::sleep(duration);
+    Ok(term.thread_block()?)
 }
 
 /// One stream of an item, kept as a node keeps that of a job.
@@ -160,30 +124,20 @@ impl<'a> ItemProcess<'a> {
         Ok(ItemExit { status, stdout, stderr, killed })
     }
 
-    /// Waits for output or a signal, and handles it. Returns false if there was neither.
+    /// Waits for output or a signal, and handles it. Returns whether there was output.
     fn poll(&mut self, timeout: PollTimeout) -> Result<bool> {
-        let files = [self.streams[0].pipe.as_fd(), self.streams[1].pipe.as_fd(), self.signals.file.as_fd()];
-        let mut files = files.map(|file| PollFd::new(file, PollFlags::POLLIN));
-        match poll(&mut files, timeout) {
-            Ok(0) => return Ok(false),
-            Err(Errno::EINTR) => return Ok(true),
-            polled => polled?,
-        };
-        let ready = files.map(|file| file.any().unwrap_or(true));
+        let was_stopped = self.signals.is_stopped();
+        let ready = self.signals.wait(&self.streams.each_ref().map(|stream| stream.pipe.as_fd()), timeout)?;
         for (stream, is_ready) in self.streams.iter_mut().zip(&ready) {
             if *is_ready {
                 stream.read()?;
             }
         }
-        if ready.last() == Some(&true) {
-            let was_stopped = self.signals.is_stopped();
-            self.signals.read()?;
-            if self.signals.is_stopped() && !was_stopped && self.status.is_none() {
-                let _ = killpg(self.pid, Signal::SIGTERM);
-                let _ = killpg(self.pid, Signal::SIGCONT);
-            }
+        if self.signals.is_stopped() && !was_stopped && self.status.is_none() {
+            let _ = killpg(self.pid, Signal::SIGTERM);
+            let _ = killpg(self.pid, Signal::SIGCONT);
         }
-        Ok(true)
+        Ok(ready.contains(&true))
     }
 }
 
