@@ -14,6 +14,7 @@ mod chunk_rounds;
 mod chunks;
 mod closed_folders;
 mod copies;
+mod costs;
 mod crontab;
 mod dashboard;
 mod demo;

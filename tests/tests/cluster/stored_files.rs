@@ -27,7 +27,7 @@ pub(crate) fn holders(cluster: &Cluster, sum: &str) -> Vec<usize> {
     cluster.all().filter(|k| cluster.node(*k).data.join("files").join(sum).exists()).collect()
 }
 
-async fn metric(cluster: &Cluster, k: usize, name: &str) -> u64 {
+pub(crate) async fn metric(cluster: &Cluster, k: usize, name: &str) -> u64 {
     let (_, text) = cluster.get(k, "/metrics").await.expect("an answer");
     let line = text
         .as_str()
