@@ -36,9 +36,9 @@ const LEAST_INTERVAL: Duration = Duration::from_millis(20);
 /// Finding the node's descendants takes a file for each of their threads, so each adds this much to the pause between two searches.
 const THREAD_PAUSE_MS: u64 = 4;
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// Calls in a row with falling processor time before the lower value is accepted. A process that is reaped between two reads is
+/// How long processor time must stay lower before that value is accepted. A process that is reaped between two reads is
 /// missing from only one sum. A process that left the tree stays missing.
-const MAX_DIPS: u32 = 8;
+const LONGEST_DIP: Duration = Duration::from_secs(2);
 /// From this use of its memory on, a shared machine is full for each of its nodes, whoever has filled it.
 const FULL_PERCENT: u64 = 90;
 
@@ -53,7 +53,7 @@ pub struct LoadMeter {
     data: PathBuf,
     last_sample: Option<CpuSample>,
     last_own: Option<OwnUse>,
-    dips: u32,
+    dip: Duration,
     smoothed_milli: u32,
 }
 
@@ -91,7 +91,7 @@ impl LoadMeter {
             data: data.to_path_buf(),
             last_sample: None,
             last_own: None,
-            dips: 0,
+            dip: Duration::ZERO,
             smoothed_milli: 0,
         }
     }
@@ -155,8 +155,8 @@ impl LoadMeter {
             return;
         }
         let spent_us = used_us.saturating_sub(last_sample.used_us);
-        self.dips = if used_us < last_sample.used_us { self.dips + 1 } else { 0 };
-        let kept_us = if self.dips > MAX_DIPS { used_us } else { used_us.max(last_sample.used_us) };
+        self.dip = if used_us < last_sample.used_us { self.dip + elapsed } else { Duration::ZERO };
+        let kept_us = if self.dip > LONGEST_DIP { used_us } else { used_us.max(last_sample.used_us) };
         let elapsed_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX).max(1);
         let milli =
             u32::try_from(spent_us.saturating_mul(1_000) / elapsed_us).unwrap_or(u32::MAX).min(max_milli);

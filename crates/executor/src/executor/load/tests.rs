@@ -127,10 +127,15 @@ fn a_use_that_seems_to_fall_is_doubted_for_a_while_and_makes_no_peak() {
     assert_eq!(next(&mut meter, 1_000_000), 4_000);
     assert_eq!(next(&mut meter, 200_000), 0);
     assert_eq!(next(&mut meter, 1_050_000), 200);
-    for _ in 0..=super::MAX_DIPS {
+    for _ in 0..=super::LONGEST_DIP.as_millis() / 250 {
         assert_eq!(next(&mut meter, 500_000), 0);
     }
     assert_eq!(next(&mut meter, 550_000), 200);
+    // Long pauses prolong neither the doubt nor the smoothing.
+    for (seconds, used_us) in [(2, 0), (4, 0), (6, 2_000_000)] {
+        meter.measure(at + Duration::from_secs(seconds), used_us, None, 64_000);
+    }
+    assert_eq!(meter.smoothed_milli, 1_000);
 }
 
 #[test]
@@ -149,6 +154,7 @@ fn a_burning_child_is_seen_and_a_look_is_cheap() {
     // On a busy machine, any single call may have to wait for a processor.
     let mut fastest = Duration::MAX;
     for _ in 0..100 {
+        meter.last_own = None;
         let start = Instant::now();
         meter.load();
         fastest = fastest.min(start.elapsed());
