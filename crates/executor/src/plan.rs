@@ -18,6 +18,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use protocol::Warning;
+use protocol::hung_folders::ENVIRONMENTS;
 use serde::{Deserialize, Serialize};
 
 use self::conda::Activation;
@@ -118,9 +119,7 @@ pub(crate) fn command_line(program: &Program, around: &Surroundings) -> Result<C
 fn variables(program: &Program, around: &Surroundings) -> Variables {
     let mut env = around.variables.clone();
     env.extend(program.env.clone().into_iter().filter(|(name, _)| !around.fixed.contains(name)));
-    // The `PATH` that an item inherits has the link already.
-    let has_link = around.is_of_chunk && env.get("PATH") == around.variables.get("PATH");
-    if let Some(docker) = around.docker.as_ref().filter(|_| !has_link) {
+    if let Some(docker) = &around.docker {
         docker.add_to(&mut env);
     }
     if let Some(venv) = &around.venv {
@@ -144,7 +143,9 @@ fn substitutions(program: &Program, around: &Surroundings) -> Vec<Warning> {
     {
         warnings.extend(interpreter_missing(named, &around.interpreter, program.kind.interpreter()));
     }
-    if program.runs_python {
+    // As for a job, an item that sets one of these does not ask for the user's environment.
+    let has_own = ENVIRONMENTS.iter().chain(&["PATH"]).any(|name| program.env.contains_key(*name));
+    if program.runs_python && !has_own {
         warnings.extend(around.missing_programs.as_deref().map(environment_missing));
     }
     warnings.extend(around.warnings.clone());

@@ -51,7 +51,6 @@ pub(crate) struct Surroundings {
     pub(crate) inputs: Inputs,
     pub(crate) limits: Limits,
     pub(crate) warnings: Vec<Warning>,
-    pub(crate) is_of_chunk: bool,
 }
 
 /// What the supervisor gives to a program.
@@ -120,7 +119,6 @@ impl Surroundings {
             venv: venv.map(|(python, folder)| Venv { folder, python, precedes_pythonpath: false }),
             variables: env,
             docker,
-            is_of_chunk: true,
             ..Self::default()
         }
     }

@@ -54,7 +54,8 @@ impl Venv {
         env.remove("PYTHONHOME");
         let programs = format!("{}/bin:", self.folder);
         if let Some(path) = env.get_mut("PATH").filter(|path| !path.starts_with(&programs)) {
-            path.insert_str(0, &programs);
+            // An item has inherited that folder.
+            *path = programs.clone() + &path.replacen(&format!(":{programs}"), ":", 1);
         }
         if let Some(path) = env.get_mut("PYTHONPATH").filter(|_| self.precedes_pythonpath) {
             *path = format!("{}/lib/{}/site-packages:{path}", self.folder, self.python);

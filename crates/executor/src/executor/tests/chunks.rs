@@ -201,3 +201,15 @@ fn an_item_overrides_only_the_variables_that_its_own_job_would() {
     like.extensions.resources.insert("gpu".into(), 1_000);
     assert_eq!(records(&node.run_to_end(2, chunk_of(&items, &like)))[&1].stdout[..], b"4/node/0/own\n"[..]);
 }
+
+#[test]
+fn an_item_with_its_own_path_is_not_warned_of_a_missing_environment() {
+    let scratch = TempDir::new().unwrap();
+    let mut items = scripts(&[protocol::EXEC_SCRIPT; 2]);
+    items.iter_mut().for_each(|item| item.args = vec!["python3".into(), "-V".into()]);
+    items[1].env.insert("PATH".into(), "/usr/bin".into());
+    let mut like = sh("");
+    like.extensions.client_env.insert("VIRTUAL_ENV".into(), "/missing".into());
+    let records = records(&Fixture::new(scratch.path()).run_to_end(1, chunk_of(&items, &like)));
+    assert_eq!([1, 2].map(|item| records[&item].warnings.len()), [1, 0]);
+}
