@@ -1,4 +1,4 @@
-//! Starts the process of a job or an item, in the current folder. The caller must have only one thread, and no signal handlers.
+//! Starts the process of a job or an item, in the current folder. The caller must have only one thread, and install no signal handlers.
 
 use std::collections::BTreeMap;
 use std::ffi::{CString, OsStr};
@@ -78,7 +78,7 @@ impl NewProcess<'_> {
         });
         let flags = CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK;
         // SAFETY: the only thread is suspended until the child has executed or ended, so all that the child borrows stays valid. It
-        // makes only system calls, and the caller has no handler that a signal could run in it.
+        // makes only system calls, which need far less than its stack, and so raises none of the faults that Rust's runtime handles.
         let pid = unsafe { clone(child, &mut [0; STACK_BYTES], flags, Some(libc::SIGCHLD)) }?;
         let Some(error) = failure else { return Ok(pid) };
         waitpid(pid, None)?;

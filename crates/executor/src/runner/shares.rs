@@ -4,7 +4,7 @@
 //! attempt ──watch(paths)──▶ Shares ──each second──▶ `probe` ──a step takes too long──▶ hung, until it returns or is unmounted
 //!    └──look(work)──▶ a thread of its own (`threads`); the attempt leaves it behind when one of its paths hangs
 //! ```
-//! A call on such a share cannot be interrupted. So whatever touches a path that a job names runs on one of these threads, or in the
+//! A call on such a share cannot be interrupted. So whatever touches a path that a job names, outside `/usr/bin`, runs on one of these threads, or in the
 //! job's own processes. No further thread is sent to a folder that is known to hang. A folder that has
 //! answered late gets more time from then on, so that a share that is only slow can be used.
 
