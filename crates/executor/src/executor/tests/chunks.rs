@@ -213,3 +213,17 @@ fn an_item_with_its_own_path_is_not_warned_of_a_missing_environment() {
     let records = records(&Fixture::new(scratch.path()).run_to_end(1, chunk_of(&items, &like)));
     assert_eq!([1, 2].map(|item| records[&item].warnings.len()), [1, 0]);
 }
+
+#[test]
+fn an_item_has_the_shell_of_its_job_whatever_comes_first_in_its_path() {
+    let (scratch, programs) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    std::os::unix::fs::symlink("/bin/sh", programs.path().join("sh")).unwrap();
+    let script = "head -z -n 1 /proc/$$/cmdline; true";
+    let mut job = sh(script);
+    job.env.insert("PATH".into(), format!("{}:/usr/bin", programs.path().display()));
+    let fixture = Fixture::new(scratch.path());
+    let records = records(&fixture.run_to_end(1, chunk_of(&scripts(&[script]), &job)));
+    let shell = fixture.run_to_end(2, job).output;
+    assert!(shell.ends_with(b"/bin/sh\0"), "{shell:?}");
+    assert_eq!(records[&1].stdout, shell);
+}
