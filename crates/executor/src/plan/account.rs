@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use nix::unistd::{AccessFlags, access, geteuid};
+use protocol::hung_folders::is_within;
 
 use super::{Variables, own_variables};
 use crate::os::folder_access::name_in;
@@ -17,6 +18,7 @@ const SERVICE_HOME: &str = "/var/lib/understudy";
 #[derive(Debug, Default)]
 pub(crate) struct Account {
     variables: Variables,
+    tmpdir: Option<String>,
     /// Without links. Remembered once it exists.
     real_home: OnceLock<PathBuf>,
     /// Where each was found first. The search takes longer than the start of a program.
@@ -37,7 +39,7 @@ impl Account {
         for (name, value) in of_login.into_iter().chain([("LANG", "C.UTF-8"), ("PYTHONUNBUFFERED", "1")]) {
             variables.entry(name.into()).or_insert_with(|| value.into());
         }
-        let account = Self { variables, ..Self::default() };
+        let account = Self { variables, tmpdir: std::env::var("TMPDIR").ok(), ..Self::default() };
         account.real_home();
         if runs_scripts {
             account.interpreter("sh");
@@ -51,11 +53,16 @@ impl Account {
     /// for a Unix socket, and it shares the disk with the node's data.
     pub(crate) fn variables(&self) -> Variables {
         let mut env = self.variables.clone();
-        let mut folders = std::env::var("TMPDIR").into_iter().chain(["/tmp".to_string()]);
+        let mut folders = self.tmpdir.clone().into_iter().chain(["/tmp".to_string()]);
         if let Some(folder) = folders.find(|folder| is_writable_folder(folder)) {
             env.entry("TMPDIR".into()).or_insert(folder);
         }
         env
+    }
+
+    /// Any other `TMPDIR` may be on a share, which makes [`Self::variables`] block while it hangs.
+    pub(crate) fn has_system_tmpdir(&self) -> bool {
+        self.tmpdir.as_ref().is_none_or(|folder| is_within(folder, "/tmp"))
     }
 
     /// Where `sh` or `python3` was found first. Touches no file.

@@ -45,9 +45,10 @@ impl Runner {
     pub(super) async fn gather_apart(self: &Arc<Self>, job: &Assignment, paths: &WatchedPaths) -> Gathered {
         // That saves most short jobs two switches between threads.
         let is_isolated = self.settings.isolation.enabled || job.spec.extensions.image.is_some();
+        let is_local = !is_isolated && self.account.has_system_tmpdir() && paths.are_system_programs();
         // A link among those programs may lead to a share.
         let is_file = |path| std::fs::symlink_metadata(path).is_ok_and(|found| found.is_file());
-        if !is_isolated && paths.are_system_programs() && named_paths(&job.spec).into_iter().all(is_file) {
+        if is_local && named_paths(&job.spec).into_iter().all(is_file) {
             return self.gather(job);
         }
         let (runner, own_job, began) = (Arc::clone(self), job.clone(), Instant::now());

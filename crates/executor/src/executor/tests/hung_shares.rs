@@ -342,3 +342,22 @@ fn calls_that_survive_kill_keep_neither_a_slot_nor_a_thread_of_the_node() {
     node.must_succeed(share.job(".", "true"));
     inner.signal(Signal::SIGCONT);
 }
+
+#[test]
+#[expect(unsafe_code, reason = "the executor reads `TMPDIR` from its process")]
+fn a_hung_tmpdir_stops_no_thread_of_the_runtime() {
+    if !has_own_mounts() {
+        return;
+    }
+    let (share, scratch) = (Share::new(), TempDir::new().unwrap());
+    // SAFETY: this process runs only this test, which has started no thread yet.
+    // The path does not begin with `/tmp`, and the kernel keeps no missing entry in its cache.
+    unsafe { std::env::set_var("TMPDIR", format!("/proc/self/root{}/missing", share.path)) };
+    // After a failure the share must end first, because the runtime waits for its threads.
+    let (mut node, share) = (Node::new(settings(scratch.path(), BTreeMap::new()), None), share);
+    share.hang();
+    node.executor.run(&dispatch(1, sh("true")));
+    node.must_succeed(job("sleep", "1ms"));
+    share.signal(Signal::SIGCONT);
+    assert_eq!(node.end_of(1).unwrap().end, AttemptEnd::Success);
+}
