@@ -9,6 +9,7 @@
 //! Commands in flight are remembered only to avoid proposing them twice. After each entry, [`Master::on_applied`] compares
 //! every affected job with the ledger, so a command without effect leaves no stale state.
 
+mod accounts;
 mod applied;
 mod assign;
 pub(crate) mod batch_health;
@@ -198,6 +199,7 @@ pub struct Master {
     pub(crate) unannounced: Option<Option<u64>>,
     /// The history queue is too long: new jobs are refused.
     pub(crate) overloaded: bool,
+    has_accounts: bool,
     /// A `Forget` command is in flight. The value is the retention floor that it expects.
     pub(crate) forgetting: Option<u64>,
     /// The last end for which this leader has proposed `ForgetFiles`.
@@ -275,6 +277,7 @@ impl Master {
             opening: false,
             unannounced: None,
             overloaded: false,
+            has_accounts: ledger.has_accounts,
             forgetting: None,
             forgetting_files: 0,
             retention: RetentionState::new(now_ms),
@@ -365,6 +368,7 @@ impl Master {
             self.decide_unsatisfiable(ledger);
             self.transfer_from_full_disk();
             self.raise_level(ledger);
+            self.update_accounts(ledger);
             self.propose_correction(ledger);
         }
     }

@@ -87,6 +87,8 @@ pub struct Ledger {
     pub(crate) people: Arc<People>,
     /// The names that have the role `own` in the leader's token file.
     pub(crate) own_names: Arc<BTreeSet<String>>,
+    /// Programs run only on nodes with accounts.
+    pub(crate) has_accounts: bool,
     pub(crate) secrets: secrets::Secrets,
     pub(crate) gateways: GatewaySessions,
     pub(crate) runs: BTreeMap<NodeId, protocol::runs::RunId>,

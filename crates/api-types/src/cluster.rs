@@ -133,6 +133,9 @@ objects! {
         /// Whether it isolates all its programs.
         #[serde(skip_serializing_if = "is_default")]
         pub isolates: bool,
+        /// The Unix group whose members' jobs run there under their own accounts.
+        #[serde(skip_serializing_if = "is_default")]
+        pub accounts: Option<String>,
         /// The images that jobs can run in.
         #[serde(skip_serializing_if = "is_default")]
         pub images: Vec<String>,

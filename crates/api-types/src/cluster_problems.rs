@@ -203,6 +203,10 @@ impl Node {
 #[must_use]
 pub fn unisolated(nodes: &[Node]) -> Option<String> {
     let is_program = |class: &String| !protocol::BUILT_IN_CLASSES.contains(&class.as_str());
+    // In a cluster with accounts, no program runs under the account of a node.
+    if nodes.iter().any(|node| node.accounts.is_some()) {
+        return None;
+    }
     let open =
         nodes.iter().filter(|node| !node.isolates && node.slots > 0 && node.classes.iter().any(is_program));
     let names: Vec<&str> = open.map(|node| node.name.as_str()).collect();

@@ -43,7 +43,7 @@ objects! {
         /// No token has that name.
         #[serde(skip_serializing_if = "is_default")]
         pub submitter_lacks_token: bool,
-        /// That name has the role `own`, so its programs get `isolated`.
+        /// That name has the role `own`, so its programs get `isolated`, unless the cluster has accounts.
         #[serde(skip_serializing_if = "is_default")]
         pub submitter_is_isolated: bool,
         /// Why no present node could run its job. Not in lists.

@@ -84,6 +84,9 @@ impl NodeCore {
                     if self.level() < protocol::packages::LEVEL {
                         report.offer.set_uv(false);
                     }
+                    if self.level() < protocol::accounts::LEVEL {
+                        report.offer.withhold_accounts(self.level());
+                    }
                     if self.level() < protocol::node_names::LEVEL {
                         report.offer.remove_names();
                     }

@@ -4,6 +4,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use serde::{Deserialize, Serialize};
 use text::quoted;
 
 use crate::hung_folders::{is_within, variable};
@@ -21,6 +22,8 @@ const PATH_BYTES: usize = 1_024;
 const MAX_PARENTS: usize = 16;
 /// How the advice begins.
 const BEGINNING: &str = "the node's account ";
+/// The same if the account is the submitter's.
+const OF_SUBMITTER: &str = "the job's account ";
 /// The program of the commands.
 const PROGRAM: &str = "setfacl";
 /// The same for NFS 4, and the words around its commands. All contain [`PROGRAM`], which no path in a command does.
@@ -29,7 +32,7 @@ const BEFORE_NFS: &str = "; on NFS 4, where setfacl is not supported, use `";
 const AFTER_NFS: &str = "` (nfs4_setfacl is in the package nfs4-acl-tools)";
 
 /// What an account may not do in a folder.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Denied {
     /// No job can start there.
     Enter,
@@ -38,7 +41,7 @@ pub enum Denied {
 }
 
 /// Why the account of a node cannot work in a folder.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClosedFolder {
     /// What is refused.
     pub denied: Denied,
@@ -56,6 +59,8 @@ pub struct ClosedFolder {
     pub is_nfs: bool,
     /// The three bits of the group in the mode of `refuser`. With an access control list they are its mask.
     pub group_bits: u8,
+    /// The account is that of the job's submitter, and not the node's.
+    pub is_of_submitter: bool,
 }
 
 impl ClosedFolder {
@@ -84,6 +89,7 @@ impl ClosedFolder {
             is_home: *parts.peek()? == "home",
             is_nfs: parts.next()? == "nfs",
             group_bits: parts.next()?.parse().ok()?,
+            is_of_submitter: false,
         })
     }
 
@@ -94,13 +100,17 @@ impl ClosedFolder {
         let account =
             if account.is_empty() { format!("with uid {uid}") } else { format!("{account} (uid {uid})") };
         let verb = if self.denied == Denied::Enter { "enter" } else { "write to" };
-        format!("{BEGINNING}{account} may not {verb} {refuser}")
+        let beginning = if self.is_of_submitter { OF_SUBMITTER } else { BEGINNING };
+        format!("{beginning}{account} may not {verb} {refuser}")
     }
 
     /// The cause, and what lets this job run.
     #[must_use]
     pub fn advice(&self, spec: &JobSpec) -> String {
         let cause = self.cause();
+        if self.is_of_submitter {
+            return cause;
+        }
         if self.looks_like_home(spec) {
             return format!(
                 "{cause}; work in a subfolder, because {} looks like a home folder, which other people's jobs should not get",
@@ -188,14 +198,16 @@ impl Offer {
     #[must_use]
     pub fn closed_folder(&self, spec: &JobSpec) -> Option<ClosedFolder> {
         let workdir = spec.extensions.workdir.as_ref()?;
-        self.headers.get(HEADER)?.iter().find_map(|value| ClosedFolder::of_value(value, workdir))
+        let closed =
+            self.lacks_for(spec, HEADER)?.iter().find_map(|value| ClosedFolder::of_value(value, workdir))?;
+        Some(ClosedFolder { is_of_submitter: self.accounts_group().is_some(), ..closed })
     }
 }
 
 /// The end of a message, from a [`ClosedFolder::cause`] on.
 #[must_use]
 pub fn advice_in(message: &str) -> Option<&str> {
-    message.find(BEGINNING).map(|start| &message[start..])
+    message.find(BEGINNING).or_else(|| message.find(OF_SUBMITTER)).map(|start| &message[start..])
 }
 
 /// A message as lines for a terminal: first its words, then each command of a [`ClosedFolder::advice`].
@@ -238,6 +250,7 @@ mod tests {
             is_home: false,
             is_nfs: false,
             group_bits: 4,
+            is_of_submitter: false,
         }
     }
 

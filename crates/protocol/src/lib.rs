@@ -17,6 +17,7 @@
 
 extern crate alloc;
 
+pub mod accounts;
 pub mod closed_folders;
 mod cluster;
 pub mod codec;

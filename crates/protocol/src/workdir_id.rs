@@ -215,7 +215,8 @@ impl Offer {
     pub fn lacks_very_folder<'a>(&self, spec: &'a JobSpec) -> Option<&'a WorkdirId> {
         let id = spec.bound_folder()?;
         let is_excluded = self.name().is_some_and(|name| id.excluded.contains(name));
-        let is_reported = || self.headers.get(HEADER).is_some_and(|digests| digests.contains(&id.digest()));
+        let is_reported =
+            || self.lacks_for(spec, HEADER).is_some_and(|digests| digests.contains(&id.digest()));
         (is_excluded || is_reported()).then_some(&**id)
     }
 }

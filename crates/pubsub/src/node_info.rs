@@ -114,6 +114,7 @@ fn published_headers(offer: &Offer) -> impl Iterator<Item = (&String, &BTreeSet<
     let is_internal = |name: &str| {
         protocol::node_names::HEADERS.contains(&name)
             || protocol::shared_settings::HEADERS.contains(&name)
+            || protocol::accounts::is_header(name)
             || name == protocol::hung_folders::HEADER
             || name == protocol::closed_folders::HEADER
             || name == protocol::workdir_id::HEADER

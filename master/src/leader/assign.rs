@@ -173,7 +173,11 @@ impl Master {
             subgroup = self.avoidance_of(waiting);
         }
         for peer in open.free.iter().chain(&open.prefetching).filter_map(|id| self.peers.get(id)) {
-            let hung = peer.status.offer.headers.get(hung_folders::HEADER).into_iter().flatten();
+            let offer = &peer.status.offer;
+            if offer.has_lacks_of_accounts() {
+                subgroup.account = Some(waiting.spec.account().into());
+            }
+            let hung = offer.lacks_for(&waiting.spec, hung_folders::HEADER).into_iter().flatten();
             let used = hung.filter(|folder| hung_folders::needed_path(&waiting.spec, folder).is_some());
             subgroup.hung_folders.extend(used.cloned());
         }

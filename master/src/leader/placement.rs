@@ -4,8 +4,8 @@
 //! 1. is alive: it has reported in time, in the run that the ledger knows;
 //! 2. is not draining;
 //! 3. serves the job's class, itself or through an attached worker;
-//! 4. has a name that the job allows, the headers that it requires ([`protocol::requires`]), its isolation and its image, and does not
-//!    lack its working directory or wait for a share that it uses;
+//! 4. has a name that the job allows, the headers that it requires ([`protocol::requires`]), its isolation, its image and its
+//!    account, and does not lack its working directory or wait for a share that it uses;
 //! 5. has a free slot, or a free attached worker of the class. If no node has one, a node that completes attempts of
 //!    this class quickly may get the job in advance (prefetching);
 //! 6. has enough processor time, memory and resources that its other attempts have not reserved;
@@ -45,6 +45,7 @@ mod resource_use;
 
 use crate::leader::reserved::ReservedResources;
 use crate::limits::OVERFLOW_AFTER_MS;
+use protocol::accounts::NoAccount;
 use protocol::placement_hints::Lifetime;
 use protocol::recodex::pool_class;
 use protocol::requires::satisfies;
@@ -119,6 +120,8 @@ pub(crate) enum Obstacle<'a> {
     },
     /// The job would run there without its isolation or image.
     Unprotected(protocol::Unprotected<'a>),
+    /// The job would not run there under this account.
+    Account(&'a str, NoAccount),
     /// The node does not have the job's working directory.
     Folder(&'a str),
     /// The node does not have the very folder that the machine `host` has under the job's `workdir`.
@@ -260,12 +263,15 @@ fn check_offer<'a>(spec: &'a JobSpec, offer: &Offer, found: &mut impl FnMut(Obst
     if let Some(why) = offer.unprotected(spec) {
         found(Obstacle::Unprotected(why));
     }
+    if let Some(why) = offer.no_account(spec) {
+        found(Obstacle::Account(spec.account(), why));
+    }
     for (name, wanted) in &spec.requires {
         if !has_header(offer, name, wanted) {
             found(Obstacle::Requires { name, wanted });
         }
     }
-    if let Some(folder) = spec.extensions.workdir.as_deref().filter(|folder| offer.lacks_folder(folder)) {
+    if let Some(folder) = spec.extensions.workdir.as_deref().filter(|_| offer.lacks_folder(spec)) {
         found(Obstacle::Folder(folder));
     } else if let Some(id) = offer.lacks_very_folder(spec) {
         found(Obstacle::OtherFolder { host: &id.host });
@@ -278,7 +284,7 @@ fn check_offer<'a>(spec: &'a JobSpec, offer: &Offer, found: &mut impl FnMut(Obst
     }
     let mut inputs = spec.extensions.needed_files();
     if let Some(lacking) =
-        inputs.find_map(|file| Some(Obstacle::File(file.shown_name(), offer.file_lack(file.sum)?)))
+        inputs.find_map(|file| Some(Obstacle::File(file.shown_name(), offer.file_lack(spec, file.sum)?)))
     {
         found(lacking);
     }
@@ -322,11 +328,12 @@ pub(crate) fn could_after_hangs(spec: &JobSpec, node: &NodeLoad) -> bool {
 /// Returns true if the node fits the job's class, nodes, requirements and resources, whichever folders, files and secrets it has.
 #[must_use]
 pub fn fits_apart_from_files(spec: &JobSpec, node: &NodeLoad) -> bool {
-    use Obstacle::{Class, Name, NoSlots, Requires, Unprotected};
+    use Obstacle::{Account, Class, Name, NoSlots, Requires, Unprotected};
 
     let mut fits = true;
     check_offer(spec, &node.offer, &mut |obstacle| {
-        fits &= !matches!(obstacle, Class(_) | Name | Requires { .. } | Unprotected(_) | NoSlots);
+        fits &=
+            !matches!(obstacle, Account(..) | Class(_) | Name | Requires { .. } | Unprotected(_) | NoSlots);
     });
     fits && reservations(spec, node).all(|(_, wanted, total)| wanted <= total)
 }

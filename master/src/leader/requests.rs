@@ -195,15 +195,19 @@ impl Master {
         let is_first = !peer.reported;
         let may_be_ephemeral = ledger.is_ephemeral(from) || ledger.member(from).is_none();
         peer.owes_lifetime = may_be_ephemeral && ledger.level() >= protocol::placement_hints::LEVEL;
-        match peer.on_report(report, now_ms, prefetch_ms) {
-            ReportEffect::Old => return,
-            ReportEffect::Changed => self.queue.wake(),
-            ReportEffect::Same => {}
+        peer.needs_accounts = self.has_accounts;
+        let effect = peer.on_report(report, now_ms, prefetch_ms);
+        if effect == ReportEffect::Old {
+            return;
         }
         peer.ledger = status;
         let boot = peer.boot;
         if peer.status.alive && peer.silence_ms(now_ms) == 0 {
             self.end_silence(from);
+        }
+        if effect == ReportEffect::Changed {
+            self.queue.wake();
+            self.update_accounts(ledger);
         }
         if is_first {
             self.requeue_lost(ledger, from);

@@ -38,6 +38,8 @@ pub(crate) struct RosterNode {
     pub(crate) ledger: LedgerStatus,
     /// The node may be ephemeral, and the level of the cluster lets it say how long it stays.
     pub(crate) owes_lifetime: bool,
+    /// The cluster has accounts.
+    pub(crate) needs_accounts: bool,
     /// A user drains this node. It is shown as draining even before it knows.
     drained: bool,
     /// The node's wall time minus cluster time, as of its last report in this run.
@@ -154,6 +156,7 @@ impl RosterNode {
             trusted: false,
             ledger: LedgerStatus::default(),
             owes_lifetime: false,
+            needs_accounts: false,
             drained: false,
             clock_offset_ms: None,
             endless_until_ms: None,
@@ -228,6 +231,9 @@ impl RosterNode {
         // The first reports of a node come before it knows the level, and so lack the time that it has left.
         if self.owes_lifetime && offer.lifetime() == Lifetime::Lasting {
             PlacementHints { lifetime: Lifetime::Left(0), files: Vec::new() }.add_to(offer.to_mut());
+        }
+        if self.needs_accounts && offer.accounts_group().is_none() {
+            offer.to_mut().mark_accounts(true);
         }
         let is_unchanged = was_alive == self.status.alive
             && self.status.offer == *offer

@@ -101,9 +101,10 @@ impl Ledger {
         all
     }
 
-    /// The definition with the isolation that the role of its submitter demands. `None` if it lacks none.
+    /// The definition with the isolation that the role of its submitter demands. `None` if it lacks none. Accounts take its place.
     pub(crate) fn with_isolation(&self, spec: &ScheduleSpec) -> Option<Arc<ScheduleSpec>> {
-        let must_isolate = self.level >= OWN_LEVEL && self.has_role_own(&spec.job.submitter);
+        let must_isolate =
+            self.level >= OWN_LEVEL && !self.has_accounts && self.has_role_own(&spec.job.submitter);
         if !must_isolate || !spec.jobs().iter().any(|job| job.lacks_isolation()) {
             return None;
         }

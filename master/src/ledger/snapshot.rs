@@ -4,7 +4,7 @@
 //!   Head │ Former │ Members │ [Draining] │ Gateway… │ Facts… │ Jobs… │ Keys… │ EndedKeys… │ Started… │ [Recodex] │
 //!   [Parents…] │ [Schedules…] │ [PauseEnds…] │ [Leaders] │ [Batches…] │ [Steps…] │ [LastBatches] │
 //!   [OwedCalls…] │ [LastCall] │ [FilesFloor] │ [Absences] │ [Ephemeral] │ [People] │ [Submitters…] │ [Secrets…] │
-//!   [Numbering] │ [Quotas] │ [Usage…] │ [OwnNames] │ End
+//!   [Numbering] │ [Quotas] │ [Usage…] │ [OwnNames] │ [Runs] │ [Accounts] │ End
 //! ```
 //!
 //! Jobs are in the order of acceptance. Equal ledgers give equal pieces. Each piece has a limited size, so neither side
@@ -118,6 +118,8 @@ enum SnapshotPart {
     OwnNames(Arc<BTreeSet<String>>),
     /// The newest run of each node. From level 6 on, if there are any.
     Runs(BTreeMap<NodeId, protocol::runs::RunId>),
+    /// From level 6 on, if the cluster has accounts.
+    Accounts,
 }
 
 /// The first piece.
@@ -234,13 +236,15 @@ impl Ledger {
         let usage = self.usage.iter().map(|(month, usage)| SnapshotPart::Usage(*month, Arc::clone(usage)));
         let own = (!self.own_names.is_empty()).then(|| SnapshotPart::OwnNames(Arc::clone(&self.own_names)));
         let runs = (!self.runs.is_empty()).then(|| SnapshotPart::Runs(self.runs.clone()));
+        let accounts = self.has_accounts.then_some(SnapshotPart::Accounts);
         let end = SnapshotPart::End(self.snapshot_totals());
         let before = [header, former, members].into_iter().chain(draining).chain(gateways).chain(facts);
         let after = keys.chain(ended).chain(started).chain(recodex).chain(parents).chain(schedules);
         let after = after.chain(leaders).chain(all_batches).chain(last_batches);
         let after = after.chain(calls).chain(last_call).chain(corrected).chain(files_floor);
         let after = after.chain(absences).chain(ephemeral).chain(people).chain(self.private_parts());
-        let after = after.chain(numbering).chain(quotas).chain(usage).chain(own).chain(runs).chain([end]);
+        let after = after.chain(numbering).chain(quotas).chain(usage).chain(own).chain(runs);
+        let after = after.chain(accounts).chain([end]);
         let encode = |part| protocol::codec::encode(&part);
         before.map(encode).chain(jobs).chain(after.map(encode))
     }
@@ -413,6 +417,7 @@ impl LedgerBuilder {
             SnapshotPart::People(all) => core::mem::replace(&mut self.ledger.people, all).version == 0,
             SnapshotPart::OwnNames(all) => core::mem::replace(&mut self.ledger.own_names, all).is_empty(),
             SnapshotPart::Runs(all) => core::mem::replace(&mut self.ledger.runs, all).is_empty(),
+            SnapshotPart::Accounts => !core::mem::replace(&mut self.ledger.has_accounts, true),
             SnapshotPart::Started(starts) => {
                 starts.into_iter().all(|started| self.ledger.key_usage.restore(started))
             }

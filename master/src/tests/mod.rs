@@ -2,6 +2,7 @@
 //! (others).
 
 mod absences;
+mod accounts;
 mod batch_records;
 mod batches;
 mod book;

@@ -7,13 +7,16 @@ use alloc::string::{String, ToString};
 use protocol::closed_folders::{self, ClosedFolder};
 use protocol::placement_hints::PlacementHints;
 use protocol::{
-    AttemptRef, FileLack, FileSum, LACKS_FOLDER_HEADER, LACKS_HEADER, LossCause, Offer, hung_folders,
+    AttemptRef, FileLack, FileSum, LACKS_FOLDER_HEADER, LACKS_HEADER, LossCause, Offer, accounts,
+    hung_folders,
 };
 
 use super::Worker;
 
 /// The level from which on a node reports that a closed folder is on NFS.
 const NFS_LEVEL: u16 = 6;
+/// Most bytes that the lacks of all accounts take in an offer. Each has an equal share.
+const ACCOUNTS_BYTES: usize = 1 << 20;
 
 /// Resources that programs need to start and that this node does not have now.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,6 +39,8 @@ pub struct MissingResources {
     pub hung_workdirs: BTreeSet<String>,
     /// One of the hung folders that a job has needed for its program, its environment or its `PATH`.
     pub hung_programs: Option<String>,
+    /// What the node lacks for single accounts. It accepts the jobs of the others.
+    pub accounts: BTreeMap<String, Self>,
 }
 
 impl MissingResources {
@@ -88,6 +93,22 @@ impl MissingResources {
         }
         for (sum, lack) in &self.files {
             offer.headers.entry(lack.header().to_string()).or_default().insert(FileLack::value(*sum));
+        }
+        for (account, lacks) in &self.accounts {
+            lacks.add_for_account(account, ACCOUNTS_BYTES / self.accounts.len(), offer);
+        }
+    }
+
+    fn add_for_account(&self, account: &str, mut left_bytes: usize, offer: &mut Offer) {
+        let mut own = Offer::default();
+        self.add_to(&mut own);
+        for (header, mut values) in own.headers {
+            values.retain(|value| {
+                let fits = value.len() <= left_bytes;
+                left_bytes -= if fits { value.len() } else { 0 };
+                fits
+            });
+            offer.headers.insert(accounts::header_of(account, &header), values);
         }
     }
 }
@@ -163,6 +184,7 @@ mod tests {
             is_home: false,
             is_nfs: true,
             group_bits: 0,
+            is_of_submitter: false,
         };
         let mut lacks = MissingResources::default();
         lacks.folders.insert("/a/b".into());
@@ -170,7 +192,7 @@ mod tests {
         for (level, is_told) in [(4, false), (5, true)] {
             let mut offer = Offer::default();
             lacks.clone().for_level(level).add_to(&mut offer);
-            assert!(offer.lacks_folder("/a/b"));
+            assert!(offer.headers[LACKS_FOLDER_HEADER].contains("/a/b"));
             assert_eq!(offer.headers.contains_key("understudy.closed-folders"), is_told);
         }
         assert!(!lacks.clone().for_level(5).closed["/a/b"].is_nfs);

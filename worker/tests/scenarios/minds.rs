@@ -429,7 +429,7 @@ fn a_worker_that_lacks_something_gives_its_attempts_back_uncounted_and_takes_non
     });
     let offered = offer(&worker.drain());
     assert_eq!((offered.draining, offered.missing_resource()), (false, None));
-    assert!(offered.lacks_folder("/srv/data") && !offered.lacks_folder("/srv"));
+    assert_eq!(offered.headers[protocol::LACKS_FOLDER_HEADER], ["/srv/data".to_string()].into());
     worker.on_message(dispatch(attempt(4, 1)));
     assert_eq!(runs(&worker.drain()), [attempt(4, 1)]);
 }

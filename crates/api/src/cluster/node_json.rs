@@ -58,6 +58,7 @@ pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
         running: entry.map_or(0, |entry| entry.running),
         classes: offer.served_classes().map(String::from).collect(),
         isolates: offer.isolates(),
+        accounts: offer.accounts_group().cloned(),
         images: offer.images().cloned().collect(),
         headers: offer
             .headers
@@ -89,6 +90,7 @@ fn is_shown(name: &str) -> bool {
         && !protocol::placement_hints::HEADERS.contains(&name)
         && !protocol::leader_headers::HEADERS.contains(&name)
         && !shared_settings::HEADERS.contains(&name)
+        && !protocol::accounts::is_header(name)
         && name != protocol::quota::HEADER
         && name != ResourceUse::HEADER
         && name != protocol::hung_folders::HEADER

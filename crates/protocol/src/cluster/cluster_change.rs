@@ -49,6 +49,8 @@ pub enum ClusterChange {
         /// The run.
         run: RunId,
     },
+    /// Sets whether programs run only on nodes with [accounts](crate::accounts).
+    Accounts(bool),
 }
 
 impl ClusterChange {
@@ -61,6 +63,7 @@ impl ClusterChange {
             Self::Quotas(_) => crate::quota::LEVEL,
             Self::OwnNames(_) => crate::people::OWN_LEVEL,
             Self::Run { .. } => crate::runs::LEVEL,
+            Self::Accounts(_) => crate::accounts::LEVEL,
         }
     }
 }

@@ -78,7 +78,7 @@ impl Offer {
     /// One of the job's [`named_paths`] that the node has reported as not answering.
     #[must_use]
     pub fn hung_folder<'a>(&self, spec: &'a JobSpec) -> Option<&'a str> {
-        let hung = self.headers.get(HEADER)?;
+        let hung = self.lacks_for(spec, HEADER)?;
         hung.iter().find_map(|folder| needed_path(spec, folder))
     }
 }

@@ -164,10 +164,11 @@ impl Offer {
         self.headers.get(LAB_HEADER).is_some_and(|open| open.contains(class))
     }
 
-    /// Whether the node has reported that this folder does not exist on it.
+    /// Whether the node has reported that it does not have the job's `workdir`.
     #[must_use]
-    pub fn lacks_folder(&self, folder: &str) -> bool {
-        self.headers.get(LACKS_FOLDER_HEADER).is_some_and(|folders| folders.contains(folder))
+    pub fn lacks_folder(&self, spec: &JobSpec) -> bool {
+        let Some(folder) = &spec.extensions.workdir else { return false };
+        self.lacks_for(spec, LACKS_FOLDER_HEADER).is_some_and(|folders| folders.contains(folder))
     }
 
     /// A secret of the job that the node has failed to decrypt.
@@ -181,11 +182,11 @@ impl Offer {
         job.extensions.secrets.iter().find(lacks)
     }
 
-    /// Why the node has reported that it cannot give this file to a job. `None` if it has not.
+    /// Why the node has reported that it cannot give this file to the job. `None` if it has not.
     #[must_use]
-    pub fn file_lack(&self, sum: FileSum) -> Option<FileLack> {
+    pub fn file_lack(&self, spec: &JobSpec, sum: FileSum) -> Option<FileLack> {
         let is_listed = |lack: &FileLack| {
-            self.headers.get(lack.header()).is_some_and(|sums| sums.contains(&FileLack::value(sum)))
+            self.lacks_for(spec, lack.header()).is_some_and(|sums| sums.contains(&FileLack::value(sum)))
         };
         [FileLack::Missing, FileLack::NoRoom].into_iter().find(is_listed)
     }
@@ -234,7 +235,7 @@ pub const CERTIFICATE_HEADER: &str = "tls-certificate-expiry";
 pub const LACKS_FOLDER_HEADER: &str = "lacks-folder";
 
 /// Why a node cannot give a stored file to a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FileLack {
     /// No node that answers has it.
     Missing,

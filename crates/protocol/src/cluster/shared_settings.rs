@@ -22,7 +22,7 @@ pub const RETENTION_KEYS: [&str; 4] =
 /// A setting that matters only until the cluster accepts its first job.
 pub const EXPECT_KEY: &str = "cluster.expect";
 /// The settings of [`Offer::set_shared_settings`]. Those of `limits` are in [`crate::quota::HEADER`].
-pub const OTHER_KEYS: [&str; 13] = [
+pub const OTHER_KEYS: [&str; 15] = [
     EXPECT_KEY,
     "cluster.voters",
     "cluster.replicas",
@@ -36,6 +36,8 @@ pub const OTHER_KEYS: [&str; 13] = [
     "webhooks.allow",
     "webhooks.secret_file",
     "webhooks.pages",
+    "worker.accounts",
+    "worker.accounts_role",
 ];
 
 impl Offer {

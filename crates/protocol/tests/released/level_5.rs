@@ -149,6 +149,7 @@ fn new_headers_of_a_node_are_read() {
         is_home: true,
         is_nfs: false,
         group_bits: 5,
+        is_of_submitter: false,
     };
     let mut offer = Offer::default();
     offer.set_uv(true);

@@ -18,6 +18,7 @@ use crate::leader::roster::{attached_free, pools_free};
 use crate::leader::stopping::unsuccessful_parents;
 use crate::ledger::Ledger;
 use crate::ledger::key_usage::held_back_text;
+use protocol::accounts::NoAccount;
 use protocol::why::WhyCode;
 use protocol::{
     Job, JobId, JobSpec, JobState, NodeFigures, NodeId, NodeLoad, RESERVED_FOR_HEADER, Unprotected,
@@ -306,6 +307,14 @@ fn verdict(spec: &JobSpec, assessment: &NodeAssessment<'_>, runs_on: Option<Node
         (Obstacle::Folder(_), _) if let Some(closed) = node.offer.closed_folder(spec) => {
             ReasonLine { code: "workdir", text: closed.cause() }
         }
+        (Obstacle::Account(account, NoAccount::Lacks), _)
+            if let Some(lacks) = node.offer.account_lack(spec) =>
+        {
+            ReasonLine {
+                code: "account",
+                text: format!("can start no programs as {account}: it lacks {lacks}"),
+            }
+        }
         _ => obstacle.line(),
     };
     let mut reasons: Vec<ReasonLine> = obstacles.iter().map(line).collect();
@@ -395,6 +404,12 @@ impl Obstacle<'_> {
             }
             Self::Unprotected(Unprotected::Attached) => {
                 ("isolated", "has only attached workers for it, which are not isolated".to_string())
+            }
+            Self::Account(_, NoAccount::Setting) => {
+                ("account", "lacks the setting worker.accounts, which other nodes have".to_string())
+            }
+            Self::Account(account, NoAccount::Lacks) => {
+                ("account", format!("can start no programs as {account}"))
             }
             Self::Folder(folder) => ("workdir", format!("has no folder {folder}")),
             Self::OtherFolder { host } => ("workdir", format!("does not share the job's folder with {host}")),

@@ -1,4 +1,4 @@
-//! Sentences about a working folder that the account of a node may not use.
+//! Sentences about an account that a node lacks, and about a working folder that an account may not use.
 
 use alloc::format;
 use alloc::string::String;
@@ -34,6 +34,17 @@ pub(super) fn waiting_text(
         }
     }
     None
+}
+
+/// Says why none of these nodes can run the job under its account. `None` if one can.
+pub(super) fn account_text(spec: &JobSpec, serving: &[&NodeLoad]) -> Option<String> {
+    if serving.iter().any(|node| node.offer.no_account(spec).is_none()) {
+        return None;
+    }
+    let lacks = serving.iter().find_map(|node| node.offer.account_lack(spec));
+    let lacks = lacks.map_or("the setting worker.accounts", String::as_str);
+    let subject = if serving.len() == 1 { "the node lacks" } else { "they lack" };
+    Some(format!("no present node can run it under the account {}: {subject} {lacks}", spec.account()))
 }
 
 /// The advice that the node has put into the error of a failed job.

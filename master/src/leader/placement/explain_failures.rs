@@ -48,7 +48,7 @@ pub(super) fn very_folder_text(spec: &JobSpec, present: &[&NodeLoad]) -> Option<
     let path = spec.extensions.workdir.as_ref()?;
     let id = present.iter().find_map(|node| node.offer.lacks_very_folder(spec))?;
     for node in present.iter().filter(|node| fits_apart_from_files(spec, node)) {
-        if !node.offer.lacks_folder(path) && node.offer.lacks_very_folder(spec).is_none() {
+        if !node.offer.lacks_folder(spec) && node.offer.lacks_very_folder(spec).is_none() {
             return None;
         }
     }

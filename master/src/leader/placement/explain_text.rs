@@ -234,8 +234,14 @@ fn unmet_among(spec: &JobSpec, present: &[&NodeLoad]) -> Explanation {
             if wanted == "*" { format!("any header {name}") } else { format!("the header {name}={wanted}") };
         return unmet(format!("no present node that serves class {class} carries {header}"));
     }
+    if let Some(text) = explain_closed::account_text(spec, &serving) {
+        return unmet(text);
+    }
+    // The others say nothing of this job's folder and files.
+    let serving: Vec<&NodeLoad> =
+        serving.into_iter().filter(|node| node.offer.no_account(spec).is_none()).collect();
     if let Some(folder) = &spec.extensions.workdir
-        && serving.iter().all(|node| node.offer.lacks_folder(folder))
+        && serving.iter().all(|node| node.offer.lacks_folder(spec))
     {
         let text = format!("no present node that serves class {class} has the folder {folder}");
         return Explanation::new(WhyCode::NoFolder, text);
@@ -441,7 +447,7 @@ impl Shortage<'_> {
 /// Names a stored input that none of these nodes can get.
 fn lacking_file(spec: &JobSpec, serving: &[&NodeLoad]) -> Option<Explanation> {
     spec.extensions.needed_files().find_map(|file| {
-        let lacks: Option<Vec<_>> = serving.iter().map(|node| node.offer.file_lack(file.sum)).collect();
+        let lacks: Option<Vec<_>> = serving.iter().map(|node| node.offer.file_lack(spec, file.sum)).collect();
         let name = file.shown_name();
         if lacks?.contains(&protocol::FileLack::Missing) {
             let advice = "the job starts when one returns, or when the same content is sent again";

@@ -1,4 +1,4 @@
-//! Jobs with equal requirements can still avoid different nodes: by their batch, their failures, their paths or their exact time limit. Were these
+//! Jobs with equal requirements can still avoid different nodes: by their batch, their failures, their paths, their account or their exact time limit. Were these
 //! part of all requirements, each scan would look at thousands of batches. So a job moves to a subgroup only when a scan finds that
 //! it waits for such a reason, and would hold up those behind it. It keeps its position.
 
@@ -19,6 +19,8 @@ pub(crate) struct Subgroup {
     pub(crate) failed: Vec<NodeId>,
     /// The folders that they use, of those that hang on some node.
     pub(crate) hung_folders: BTreeSet<String>,
+    /// Their account, if nodes lack something for single accounts.
+    pub(crate) account: Option<String>,
     pub(crate) is_last_attempt: bool,
     /// Cluster time until which they wait for another node than those.
     pub(crate) waits_until_ms: Option<u64>,

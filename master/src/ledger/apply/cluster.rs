@@ -53,6 +53,10 @@ impl EntryApplier<'_> {
                 self.isolate_schedules();
             }
             ClusterChange::Run { node, run } => self.ledger.record_run(*node, *run),
+            ClusterChange::Accounts(has_accounts) => {
+                self.ledger.has_accounts = *has_accounts;
+                self.isolate_schedules();
+            }
             ClusterChange::Lead { node, silent_ms } => self.lead(*node, *silent_ms)?,
         }
         Some(())

@@ -31,7 +31,7 @@ fn lacked_folder(found: &FoundJob, node: NodeId) -> Option<&str> {
     let spec = &found.job.spec;
     let folder = spec.extensions.workdir.as_deref()?;
     let offer = &found.view.roster.iter().find(|known| known.id == node)?.offer;
-    (offer.lacks_folder(folder) || offer.lacks_very_folder(spec).is_some()).then_some(folder)
+    (offer.lacks_folder(spec) || offer.lacks_very_folder(spec).is_some()).then_some(folder)
 }
 
 /// The advice for the last long attempt that was lost to silence.
