@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 
 use crate::exit::{Exit, Failure, Outcome};
 use crate::logins::Login;
-use crate::{notes, output};
+use crate::{account_login, notes, output};
 
 /// Items in one page of a list that is looked through.
 pub(crate) const PAGE_ITEMS: usize = 500;
@@ -96,6 +96,13 @@ pub struct ClientFlags {
     pub(crate) servers_of: Option<Login>,
 }
 
+impl ClientFlags {
+    /// Whether all servers of these flags are among those of a login.
+    pub(crate) fn asks_only(&self, own: &[String]) -> bool {
+        self.server.iter().all(|server| own.iter().any(|own| own == server.trim_end_matches('/')))
+    }
+}
+
 /// What all client subcommands need.
 pub struct Client {
     pub api: ApiClient,
@@ -113,9 +120,19 @@ impl Client {
         self.api.json(ApiRequest::get(path)).await
     }
 
+    pub(crate) fn has_token(&self) -> bool {
+        self.token_file.is_some() || account_login::own().is_some()
+    }
+
+    /// The group of a cluster with accounts.
+    pub(crate) async fn accounts_group(&self) -> Option<String> {
+        let nodes = self.get::<api_types::Nodes>("/api/v1/nodes").await.ok()?;
+        nodes.items.iter().find_map(|node| node.accounts.as_deref().map(output::safe))
+    }
+
     /// The name of the token, if it has one.
     pub(crate) async fn token_name(&self) -> Result<Option<String>, ApiError> {
-        if self.token_file.is_none() {
+        if !self.has_token() {
             return Ok(None);
         }
         match self.get::<Identity>("/api/v1/self").await {
@@ -199,8 +216,17 @@ pub(crate) fn encoded(name: &str) -> String {
 /// Creates a client for these servers that sends the token in this file, if one is named.
 pub fn create(servers: Vec<String>, token_file: Option<&Path>) -> Result<ApiClient, Failure> {
     let token = token_file.map(|file| token("--token-file", file)).transpose()?;
-    let client = without_token(servers)?.with_authorization(token.map(|token| token.bearer()));
+    let client = with_token(servers, token.as_ref())?;
     Ok(client.with_notice(notes::print).with_advice_if_absent(NO_CLUSTER))
+}
+
+/// Creates a client that prints no notices. Without a token it sends that of the account, if this process has logged in by that.
+pub(crate) fn with_token(servers: Vec<String>, token: Option<&Token>) -> Result<ApiClient, Failure> {
+    let client = without_token(servers)?;
+    Ok(match account_login::own() {
+        Some(login) if token.is_none() => client.with_session(login.session.clone()),
+        _ => client.with_authorization(token.map(Token::bearer)),
+    })
 }
 
 /// Lets all clients of this process trust the authorities in this file.
@@ -224,7 +250,9 @@ fn ignores_proxy() -> bool {
 
 /// Creates a client for these servers that sends no token and prints no notices.
 pub(crate) fn without_token(servers: Vec<String>) -> Result<ApiClient, Failure> {
-    let authorities = CA_FILE.get().and_then(Option::as_deref).map(Authorities::read).transpose();
+    let of_account = || Some(Authorities::of_pem(account_login::own()?.authority.as_ref()?));
+    let authorities =
+        CA_FILE.get().and_then(Option::as_deref).map(Authorities::read).or_else(of_account).transpose();
     let authorities = authorities.map_err(|why| Failure::usage(format!("--ca-file: {why}")))?;
     let proxy = PROXY.get().map(|proxy| proxy.parse::<http_service::ForwardProxy>()).transpose();
     let proxy = proxy.map_err(|why| Failure::usage(format!("--proxy: {why}")))?;
@@ -269,6 +297,8 @@ impl From<ApiError> for Failure {
             _ => Exit::Error,
         };
         let is_large_file = |fault: &FieldError| fault.field.contains("files") && fault.limit.is_some();
+        let of_account =
+            (error.kind() == Some(ProblemKind::Unauthorized)).then(account_login::advice).flatten();
         let advice = match &error {
             _ if error.kind() == Some(ProblemKind::Unauthorized) => {
                 USES_LOGIN.get().map_or(NO_TOKEN, |()| STALE_LOGIN)
@@ -283,7 +313,7 @@ impl From<ApiError> for Failure {
             ApiError::NoAnswer { .. } if ignores_proxy() => UNUSED_PROXY,
             _ => "",
         };
-        Self { exit, message: format!("{error}{advice}") }
+        Self { exit, message: format!("{error}{}{advice}", of_account.unwrap_or_default()) }
     }
 }
 

@@ -4,6 +4,7 @@
 //! **May not touch:** any package of the server, so that a change there does not compile this one again.
 #![expect(missing_docs, reason = "only the program uses this package")]
 
+mod account_login;
 pub mod client;
 pub mod cluster;
 mod commands;

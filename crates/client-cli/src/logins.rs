@@ -177,16 +177,18 @@ impl Login {
 
 /// Fills in what flags and variables leave open. A login's token goes only to its own servers, unless `--login` names it.
 pub fn apply(flags: &mut ClientFlags) -> Result<(), Failure> {
-    let is_asked = |login: &Login| {
-        let own = login.servers();
-        flags.server.iter().all(|server| own.iter().any(|own| own == server.trim_end_matches('/')))
-    };
+    let is_asked = |login: &Login| flags.asks_only(&login.servers());
     let login = match flags.login.as_deref().filter(|name| !name.is_empty()) {
         Some(name) => Some(Login::saved(name)?),
         None if flags.server_is_given => Login::default().into_iter().chain(Login::all()).find(is_asked),
         None => Login::default(),
     };
-    let Some(login) = login else { return Ok(()) };
+    let Some(login) = login else {
+        if flags.token_file.is_none() {
+            crate::account_login::apply(flags);
+        }
+        return Ok(());
+    };
     if flags.token_file.is_none() {
         USES_LOGIN.get_or_init(|| flags.token_file = Some(login.file("token")));
     }

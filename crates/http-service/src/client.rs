@@ -1,8 +1,8 @@
 //! Client of the HTTP API for bridges and the command line. Fails over between nodes. Repeats of a write carry the same key, so
 //! they never create a second job.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use api_types::{Answer, Job, ProblemKind};
@@ -18,6 +18,7 @@ pub use request::ApiRequest;
 use text::safe;
 use unknown_outcome::UnknownOutcome;
 
+use crate::account_login::AccountSession;
 use crate::progress;
 use crate::proxy::goes_by_node;
 use crate::tls::{self, Authorities};
@@ -45,6 +46,7 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 struct Answers {
     first_refusal: OnceLock<String>,
     gateway_error: AtomicBool,
+    has_new_token: AtomicBool,
     outcome: UnknownOutcome,
 }
 
@@ -62,6 +64,8 @@ pub struct ApiClient {
     proxy: Option<ForwardProxy>,
     /// Value of the `Authorization` header, if there is a token.
     token: Option<header::HeaderValue>,
+    /// In its place after a login by the account.
+    session: Option<Arc<AccountSession>>,
     /// Index of the server that answered last, which is tried first.
     preferred: AtomicUsize,
     /// Called when no server accepts a request while a retry is still possible.
@@ -148,6 +152,7 @@ impl ApiClient {
             http,
             proxy,
             token: None,
+            session: None,
             preferred: AtomicUsize::new(0),
             notice: None,
             has_reported_silence: AtomicBool::new(false),
@@ -159,6 +164,12 @@ impl ApiClient {
     #[must_use]
     pub fn with_authorization(self, token: Option<header::HeaderValue>) -> Self {
         Self { token, ..self }
+    }
+
+    /// Sends the token of this session instead, and replaces it once for each request that is refused for it.
+    #[must_use]
+    pub fn with_session(self, session: Arc<AccountSession>) -> Self {
+        Self { session: Some(session), ..self }
     }
 
     /// Sets the function that is called when no server answers.
@@ -247,6 +258,9 @@ impl ApiClient {
                 Ok(answer) => return Ok(answer),
                 Err(failure) => failure,
             };
+            if self.renews_token(&failure, &answers) {
+                continue;
+            }
             if stopping::goes_on(&request, &failure, began) {
                 self.notify(&mut notices, Some(&failure.to_string()), Duration::ZERO, "; waiting for it");
                 tokio::time::sleep(ROUND_PAUSE).await;
@@ -269,6 +283,14 @@ impl ApiClient {
             }
             tokio::time::sleep(ROUND_PAUSE).await;
         }
+    }
+
+    /// The token may have expired, or the admin token that signed it may have been changed. Many such requests get 429.
+    fn renews_token(&self, failure: &ApiError, answers: &Answers) -> bool {
+        let Some(session) = &self.session else { return false };
+        matches!(failure.kind(), Some(ProblemKind::Unauthorized | ProblemKind::RateLimited))
+            && !answers.has_new_token.swap(true, Ordering::Relaxed)
+            && session.renew(true)
     }
 
     /// Says why a request is still open. A node that transfers data must not be called silent.

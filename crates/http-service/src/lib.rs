@@ -12,6 +12,7 @@
 //! **May not touch:** jobs, apart from the answers that the client reads.
 
 mod access;
+pub mod account_login;
 mod caller;
 mod client;
 pub mod cut;

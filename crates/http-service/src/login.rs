@@ -30,6 +30,7 @@ use crate::problem::{Problem, ProblemKind};
 use crate::reloaded::Reloaded;
 use crate::role::Act;
 use crate::token::Token;
+use crate::token::account::AccountToken;
 use crate::token::attempt::AttemptToken;
 use crate::token_list::TokenList;
 
@@ -49,7 +50,7 @@ const FORM_BYTES: usize = 4 << 10;
 const TARGET_BYTES: usize = 1 << 10;
 
 /// Wall time in seconds.
-fn now_s() -> u64 {
+pub(crate) fn now_s() -> u64 {
     UNIX_EPOCH.elapsed().map_or(0, |time| time.as_secs())
 }
 
@@ -94,9 +95,15 @@ impl TokenAuth {
         Self { tokens, people, failed_logins: Mutex::new(FailedLogins { count: 0, since: Instant::now() }) }
     }
 
-    /// Looks in the token file, then among the people.
+    /// Looks in the token file, then among the people, and then for the signature of a node.
     pub(crate) fn find(&self, given: &[u8]) -> Option<Token> {
-        self.tokens.now().find(given).cloned().or_else(|| self.people.find(given))
+        let tokens = self.tokens.now();
+        if let Some(token) = tokens.find(given).cloned().or_else(|| self.people.find(given)) {
+            return Some(token);
+        }
+        let account = AccountToken::read(given, &tokens).filter(|account| now_s() < account.until_s)?;
+        let role = self.people.role_of(&account.name, &tokens).unwrap_or(account.default_role);
+        Token::new(str::from_utf8(given).ok()?, Some(&account.name), role)
     }
 
     /// Returns when this token is no longer accepted.

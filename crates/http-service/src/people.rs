@@ -21,6 +21,7 @@ use crate::role::Role;
 use crate::secret::hash_text;
 use crate::security::HttpSecurity;
 use crate::token::Token;
+use crate::token_list::TokenList;
 
 /// Where a node answers with its copy.
 pub const PEOPLE_PATH: &str = "/internal/v1/people";
@@ -136,6 +137,15 @@ impl People {
         self.list.subscribe()
     }
 
+    /// The role of a name as a person, or else in the token file.
+    pub(crate) fn role_of(&self, name: &str, tokens: &TokenList) -> Option<Role> {
+        let list = self.now();
+        match list.tokens.values().find(|(own, _)| own == name) {
+            Some((_, role)) => Role::parse(role).or(Some(Role::Own)),
+            None => tokens.role_of(name),
+        }
+    }
+
     /// A role that this version does not know gives no rights.
     pub(crate) fn find(&self, given: &[u8]) -> Option<Token> {
         let list = self.now();
@@ -148,16 +158,20 @@ impl HttpSecurity {
     /// Whether some token has the role `own`. What everybody can read must then tell nothing about the work of others.
     #[must_use]
     pub fn has_private_jobs(&self) -> bool {
-        self.tokens
-            .as_ref()
-            .is_some_and(|tokens| tokens.now().has_private || !self.people.own_names.read().is_empty())
+        let Some(tokens) = &self.tokens else { return false };
+        tokens.now().has_private
+            || !self.people.own_names.read().is_empty()
+            || self.members_role == Some(Role::Own)
     }
 
-    /// Whether this name has the role `own`, as a person or in the token file.
+    /// Whether this name has the role `own`, as a person, in the token file, or as the default of members.
     #[must_use]
     pub fn has_role_own(&self, name: &str) -> bool {
         let Some(tokens) = &self.tokens else { return false };
-        tokens.now().own_names().contains(name) || self.people.own_names.read().contains(name)
+        let tokens = tokens.now();
+        let is_default =
+            || self.members_role == Some(Role::Own) && self.people.role_of(name, &tokens).is_none();
+        tokens.own_names().contains(name) || self.people.own_names.read().contains(name) || is_default()
     }
 
     /// Keeps the copy current by asking `nodes` in turn, until the process ends. Asks nobody while it is stopped.

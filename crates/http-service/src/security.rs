@@ -24,6 +24,8 @@ pub struct HttpSecurity {
     pub tokens: Option<Reloaded<TokenList>>,
     /// People whose tokens are accepted beside these.
     pub people: People,
+    /// On a node with accounts: the role of the members who have none as a person or in the token file.
+    pub members_role: Option<crate::Role>,
     /// With a certificate the port speaks TLS, and other nodes are called by TLS.
     pub certificate: Option<Reloaded<Certificate>>,
     /// What renews the certificate, if this process has made it.

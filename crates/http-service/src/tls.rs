@@ -166,6 +166,15 @@ impl Authorities {
         own.map(|own| Self(Some(own)))
     }
 
+    /// Reads what [`Self::pem`] has written.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn of_pem(text: &str) -> Result<Self, String> {
+        let own = OwnAuthorities::new(certificates(Path::new("the cluster's authority"), text)?);
+        Ok(Self(Some(Reloaded::in_memory(own))))
+    }
+
     /// Starts a client that trusts these authorities.
     pub fn client(&self) -> reqwest::ClientBuilder {
         client_with(Trust::Authorities(self.clone()))

@@ -1,5 +1,6 @@
 //! An access token, and the session marks that browsers store in a cookie instead of it.
 
+pub(crate) mod account;
 pub(crate) mod attempt;
 
 use std::fmt;
@@ -17,9 +18,9 @@ use crate::secret::random;
 pub const TOKEN_LEAST_BYTES: usize = 32;
 /// Maximum length.
 pub const TOKEN_MOST_BYTES: usize = 512;
-const NONCE_BYTES: usize = 12;
+pub(crate) const NONCE_BYTES: usize = 12;
 const UNTIL_BYTES: usize = 8;
-const PROOF_BYTES: usize = 16;
+pub(crate) const PROOF_BYTES: usize = 16;
 
 /// One line of a token file, or the token of a person.
 #[derive(Clone)]
@@ -74,6 +75,22 @@ impl Token {
         let mut value = made.unwrap_or(HeaderValue::from_static(""));
         value.set_sensitive(true);
         value
+    }
+
+    /// A proof in hexadecimal that the holder of this token has made the claim. A claim must be longer than what a session mark proves,
+    /// so that neither passes for the other. `None` if the system has no random numbers.
+    fn prove(&self, claim: &str) -> Option<String> {
+        let nonce = random::<NONCE_BYTES>().ok()?;
+        let proof = self.0.marks.encrypt_in_place_detached(&nonce.into(), claim.as_bytes(), &mut []).ok()?;
+        Some(hex::encode(nonce) + &hex::encode(proof))
+    }
+
+    /// Only an admin may vouch for a claim, who could do anyway what it allows.
+    pub(crate) fn has_proved(&self, claim: &str, proof: &[u8; NONCE_BYTES + PROOF_BYTES]) -> bool {
+        let (nonce, proof) = proof.split_at(NONCE_BYTES);
+        let checked =
+            self.0.marks.decrypt_in_place_detached(nonce.into(), claim.as_bytes(), &mut [], proof.into());
+        self.role() == Role::Admin && checked.is_ok()
     }
 
     /// Creates a session mark that is valid until `until_s` (wall time in seconds). It stands for this token, or for `other`, which it

@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::reloaded::{Reloaded, texts_of};
 use crate::role::Role;
-use crate::token::{TOKEN_LEAST_BYTES, TOKEN_MOST_BYTES, Token};
+use crate::token::{NONCE_BYTES, PROOF_BYTES, TOKEN_LEAST_BYTES, TOKEN_MOST_BYTES, Token};
 
 /// Most tokens in a file.
 const TOKENS: usize = 1_000;
@@ -123,6 +123,18 @@ impl TokenList {
 
     pub(crate) fn has_signed(&self, given: &crate::token::attempt::AttemptToken) -> bool {
         self.tokens.values().any(|token| given.is_signed_by(token))
+    }
+
+    pub(crate) fn has_proved(&self, claim: &str, proof: &[u8; NONCE_BYTES + PROOF_BYTES]) -> bool {
+        self.tokens.values().any(|token| token.role() == Role::Admin && token.has_proved(claim, proof))
+    }
+
+    /// The highest role of the tokens with this name.
+    pub(crate) fn role_of(&self, name: &str) -> Option<Role> {
+        let has = |role: &Role| {
+            self.tokens.values().any(|token| token.name() == Some(name) && token.role() == *role)
+        };
+        [Role::Admin, Role::Submit, Role::Own, Role::Read].into_iter().find(has)
     }
 
     /// The text of the token that a session mark stands for, if one of these has made the mark and it has not expired.

@@ -56,7 +56,8 @@ class Cluster(concurrent.futures.Executor):
 
     Without `servers`, `token`, `token_file` and `ca_file`, the variables UNDERSTUDY_SERVER, UNDERSTUDY_TOKEN_FILE and
     UNDERSTUDY_CA_FILE count, and then what `understudy login` has saved; `login` or UNDERSTUDY_LOGIN names one of
-    several logins. `patience` is for how many seconds a request is repeated while no node can take it.
+    several logins. On a machine with accounts, a member needs none of them.
+    `patience` is for how many seconds a request is repeated while no node can take it.
     `proxy`, or else UNDERSTUDY_PROXY, names an HTTP proxy for all requests. `http_proxy` and the like are ignored.
     `trust_results`, or else UNDERSTUDY_TRUST_RESULTS=1, lets functions return objects of any class, and so lets the
     cluster run code in this program. `preload` names further packages that nodes import once for many calls; with

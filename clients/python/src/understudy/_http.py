@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import IO, Any
 from urllib.parse import urlsplit
 
+from ._account_login import AccountLogin, NotLoggedIn
 from ._errors import Refused, Unavailable, refusal
 from ._proxies import UNUSED_PROXY, ForwardProxy, explanation, is_proxy_in_environment
 
@@ -143,7 +144,18 @@ class Nodes:
     def __init__(
         self, servers: Sequence[str], token: str | None, ca_file: str | None, patience_s: float, proxy: str
     ) -> None:
+        """Without a token, it logs in by the account, if this machine has a node with accounts."""
         self.servers = [_server(one) for given in servers for one in given.split(",") if one.strip()]
+        self._account: AccountLogin | None = None
+        self._why_no_account = ""
+        try:
+            if token is None:
+                self._account = AccountLogin(self.servers)
+                self.servers = self.servers or list(self._account.servers)
+        except NotLoggedIn as why:
+            self._why_no_account = f"you are not logged in by your account: {why}"
+        except FileNotFoundError:
+            pass
         self.servers = self.servers or list(LOCAL_SERVERS)
         self.patience_s = patience_s
         self._proxy = ForwardProxy(proxy) if proxy else None
@@ -154,7 +166,8 @@ class Nodes:
             self._headers["Authorization"] = f"Bearer {token.strip()}"
         self._tls = None
         if any(server.startswith("https:") for server in self.servers):
-            self._tls = ssl.create_default_context(cadata=_certificates(ca_file) if ca_file else None)
+            of_account = self._account.authority if self._account else None
+            self._tls = ssl.create_default_context(cadata=_certificates(ca_file) if ca_file else of_account)
             # Python 3.13 would refuse what `openssl req` makes by default, which the nodes and curl accept.
             self._tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
         self.preferred = self.servers[0]
@@ -200,11 +213,15 @@ class Nodes:
     def ask(self, send: Callable[[str], Answer]) -> Answer:
         """Tries one server after the other, until one accepts or refuses the request or the patience is over."""
         deadline, progress = None, None
+        may_renew = True
         while True:
             failures: dict[str, Exception] = {}
             for server in self.in_order():
                 try:
                     answer = send(server)
+                    if may_renew and self._renews_token(answer):
+                        may_renew = False
+                        answer = send(server)
                 except (OSError, http.client.HTTPException) as error:
                     failures[server] = error
                     continue
@@ -223,6 +240,15 @@ class Nodes:
             if time.monotonic() >= deadline or all(map(self._is_lasting, failures.values())):
                 raise _unavailable(failures, self._proxy)
             time.sleep(ROUND_PAUSE_S)
+
+    def _renews_token(self, answer: Answer) -> bool:
+        """The token may have expired, or the admin token that signed it may have been changed."""
+        if answer.status == 401 and self._why_no_account:
+            refused = answer.error()
+            refused.args = (f"{refused}\n{self._why_no_account}",)
+            raise refused
+        is_refused = answer.status in (401, 429) and answer.error().type in ("unauthorized", "rate-limited")
+        return is_refused and self._account is not None and self._account.renew()
 
     def _is_lasting(self, error: Exception) -> bool:
         """An address that has never answered is more likely wrong than down."""
@@ -243,6 +269,8 @@ class Nodes:
     ) -> Answer:
         """Sends a request once."""
         headers = {**self._headers, **(headers or {})}
+        if self._account:
+            headers["Authorization"] = f"Bearer {self._account.token()}"
         is_check = path == PROGRESS_PATH
         if isinstance(body, bytes) and len(body) > CHUNK_BYTES:
             # The socket's timeout holds for a whole write, however well that advances.

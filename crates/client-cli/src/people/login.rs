@@ -49,7 +49,14 @@ pub fn login(flags: &LoginFlags, common: &ClientFlags) -> Outcome {
             log_in(&parse_address(address)?, invitation, common.login.as_deref())?
         }
         (name, None) if flags.show_token => {
-            let login = chosen(name.as_ref().or(common.login.as_ref()))?;
+            let name = name.as_ref().or(common.login.as_ref());
+            if name.is_none()
+                && Login::default().is_none()
+                && let Some(login) = crate::account_login::ask(true)
+            {
+                return output::line(&login.map_err(Failure::error)?.token).map(|()| Exit::Ok);
+            }
+            let login = chosen(name)?;
             output::line(client::token("the login", &login.file("token"))?.text())?;
         }
         (Some(name), None) => {
@@ -119,6 +126,14 @@ fn list(is_json: bool) -> Result<(), Failure> {
     if is_json {
         let described = |login: &Login| serde_json::json!({"name": login.name, "default": is_default(login), "servers": login.servers()});
         return output::json(&all.iter().map(described).collect::<Vec<_>>());
+    }
+    if default.is_none()
+        && let Some(Ok(login)) = crate::account_login::ask(false)
+    {
+        output::print_notice(&format!(
+            "commands on this machine log in by your account, {}",
+            safe(&login.name)
+        ));
     }
     let rows = all.iter().map(|login| {
         row![login.name, if is_default(login) { "yes" } else { "no" }, login.servers().join(",")]

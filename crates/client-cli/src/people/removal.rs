@@ -66,6 +66,13 @@ pub(super) async fn run(client: &Client, typed: &str, ends_work: bool) -> Outcom
         let tokens = counted(u64::from(person.tokens), "token");
         output::line(&format!("{} is removed, with {tokens}", safe(&person.name)))?;
     }
+    if let Some(group) = client.accounts_group().await {
+        output::print_notice(&format!(
+            "warning: as a member of the Unix group {group}, {name} can still log in, with the default role; \
+             to prevent that, run `sudo gpasswd -d {} {group}` on each machine, or change your directory service",
+            quoted(name)
+        ));
+    }
     let work = match early {
         Some(work) => Ok(work),
         None => handle_work().await,

@@ -15,8 +15,8 @@ impl ApiClient {
     /// A request with the token, and without a time limit.
     pub fn request_to(&self, server: &Url, method: Method, path: &str) -> RequestBuilder {
         let request = self.http.request(method, format!("{}{path}", server.as_str().trim_end_matches('/')));
-        match &self.token {
-            Some(token) => request.header(header::AUTHORIZATION, token.clone()),
+        match self.session.as_ref().map_or_else(|| self.token.clone(), |session| session.bearer()) {
+            Some(token) => request.header(header::AUTHORIZATION, token),
             None => request,
         }
     }

@@ -3,13 +3,10 @@
 
 use axum::http::request::Parts;
 use axum::http::{Method, header};
-use chacha20poly1305::aead::AeadInPlace as _;
 use protocol::AttemptRef;
 
 use super::{NONCE_BYTES, PROOF_BYTES, Token};
 use crate::problem::{Problem, ProblemKind};
-use crate::role::Role;
-use crate::secret::random;
 
 /// What a request presents.
 pub(crate) struct AttemptToken {
@@ -17,7 +14,6 @@ pub(crate) struct AttemptToken {
     proof: [u8; NONCE_BYTES + PROOF_BYTES],
 }
 
-/// What is proved. It is longer than what a session mark proves, so neither passes for the other.
 fn claim(attempt: AttemptRef) -> String {
     format!("attempt.{}.{}", attempt.job, attempt.attempt)
 }
@@ -25,12 +21,12 @@ fn claim(attempt: AttemptRef) -> String {
 impl AttemptToken {
     /// The text of a new token. Without a signer nothing is proved. `None` if the system has no random numbers.
     pub(crate) fn issue(attempt: AttemptRef, signer: Option<&Token>) -> Option<String> {
-        let (claim, nonce) = (claim(attempt), random::<NONCE_BYTES>().ok()?);
-        let sign = |signer: &Token| {
-            signer.0.marks.encrypt_in_place_detached(&nonce.into(), claim.as_bytes(), &mut [])
+        let claim = claim(attempt);
+        let proof = match signer {
+            Some(signer) => signer.prove(&claim)?,
+            None => hex::encode([0; NONCE_BYTES + PROOF_BYTES]),
         };
-        let proof = signer.map(sign).transpose().ok()?.unwrap_or_default();
-        Some(format!("{claim}.{}{}", hex::encode(nonce), hex::encode(proof)))
+        Some(format!("{claim}.{proof}"))
     }
 
     /// `None` if the request has no token of this form.
@@ -45,15 +41,8 @@ impl AttemptToken {
         Some(Self { attempt, proof: hex::decode(parts.next()?).ok()?.try_into().ok()? })
     }
 
-    /// Only an admin may vouch for it, who could requeue any job anyway.
     pub(crate) fn is_signed_by(&self, signer: &Token) -> bool {
-        let ((nonce, proof), claim) = (self.proof.split_at(NONCE_BYTES), claim(self.attempt));
-        signer.role() == Role::Admin
-            && signer
-                .0
-                .marks
-                .decrypt_in_place_detached(nonce.into(), claim.as_bytes(), &mut [], proof.into())
-                .is_ok()
+        signer.has_proved(&claim(self.attempt), &self.proof)
     }
 
     /// Refuses all but the two requests that it is for.
@@ -69,6 +58,7 @@ impl AttemptToken {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::role::Role;
 
     #[test]
     fn only_an_admin_vouches_and_only_for_one_attempt() {

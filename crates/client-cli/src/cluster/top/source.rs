@@ -102,9 +102,8 @@ impl Source {
         self.servers.retain(|(url, _)| urls.contains(&url));
         for url in urls {
             if self.servers.iter().all(|(known, _)| known != url)
-                && let Ok(api) = client::without_token(vec![url.clone()])
+                && let Ok(api) = client::with_token(vec![url.clone()], self.token.as_ref())
             {
-                let api = api.with_authorization(self.token.as_ref().map(Token::bearer));
                 self.servers.push((url.clone(), api));
             }
         }

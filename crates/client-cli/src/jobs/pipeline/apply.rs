@@ -50,8 +50,9 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
     file.add_inputs(&mut uploads).await?;
     definition["pipeline"] = file.as_stored()?.into();
     let caller: Identity = client.get("/api/v1/self").await?;
-    if client.token_file.is_some() {
-        confine(&mut definition, &caller, stored.as_deref());
+    if client.has_token() {
+        let has_accounts = client.accounts_group().await.is_some();
+        confine(&mut definition, &caller, stored.as_deref(), has_accounts);
     }
     let changes = stored.as_ref().map(|stored| changes(&to_json(stored), &definition));
     let result = changes
@@ -141,8 +142,8 @@ fn times(file: &PipelineFile, stored: Option<&Schedule>) -> Result<Value, Failur
     Ok(json!({"cron": file.text("cron"), "timezone": zone, "overlap": overlap, "catch_up": catch_up}))
 }
 
-/// Adds what a cluster with tokens adds to the steps, so that it does not look like a change.
-fn confine(schedule: &mut Value, caller: &Identity, stored: Option<&Schedule>) {
+/// Adds what a cluster with tokens adds to the steps, so that it does not look like a change. Accounts take the place of isolation.
+fn confine(schedule: &mut Value, caller: &Identity, stored: Option<&Schedule>, has_accounts: bool) {
     let Some(stored) = stored.filter(|stored| !stored.submitter.is_empty()) else { return };
     let is_caller_own = caller.role == "own";
     let is_own = is_caller_own || stored.submitter_is_isolated;
@@ -151,6 +152,7 @@ fn confine(schedule: &mut Value, caller: &Identity, stored: Option<&Schedule>) {
     let had_key = |key: &str| steps(&old).values().any(|step| step["limits"]["key"] == key);
     for step in schedule["pipeline"]["steps"].as_array_mut().into_iter().flatten() {
         if (is_own || step["secrets"].is_array())
+            && !has_accounts
             && protocol::BUILT_IN_CLASSES.iter().all(|class| step["class"] != *class)
         {
             step["isolated"] = json!(true);
