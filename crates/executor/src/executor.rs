@@ -3,6 +3,7 @@
 //!
 //! Reports the end of each attempt once, when its processes and its files are gone. Its slot is taken until then.
 
+pub(crate) mod accounts;
 pub(crate) mod allocation;
 mod builtin;
 mod handover;
@@ -26,6 +27,8 @@ use protocol::{AttemptEnd, AttemptRef, Dispatch, FailureReason, JobSpec, LossCau
 use tokio::runtime::Handle;
 use worker::MissingResources;
 
+use self::accounts::Runners;
+use self::accounts::attempt::{HandedRemoteAttempt, RemoteAttempt};
 use self::resource_units::{HeldUnits, ResourceUnits};
 use crate::os::search::find_program;
 use crate::os::shortage::DISK_SPACE;
@@ -33,18 +36,18 @@ use crate::output::AttemptOutputs;
 use crate::plan::venv::without_user_environment;
 use crate::runner::environments::Environments;
 use crate::runner::program::StartedProgram;
-use crate::runner::run_error::{NotStarted, RunError};
+use crate::runner::run_error::{NotStarted, RunError, panicked};
 use crate::runner::running::{RunningAttempt, StopLevel};
 use crate::runner::settings::{ExecutorSettings, SCRIPTS};
 use crate::runner::{Assignment, Runner};
 pub use handover::ExecutorHandover;
 use handover::HandedAttempt;
-use lacks::LackState;
+use lacks::{AllLacks, Scope};
 use launchers::ImageState;
 
 /// Pause before this node tries again to start an at-most-once attempt, which must not move to another node.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How long such an attempt waits for a folder that does not answer, before it fails.
+/// How long such an attempt waits for a folder that does not answer, or for its account, before it fails.
 const HUNG_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longest wait for running attempts when the executor stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -75,11 +78,15 @@ pub enum ExecutorEvent {
 struct ExecutorShared {
     handle: Handle,
     settings: ExecutorSettings,
+    /// With accounts, it only finishes the programs from before them.
     runner: Arc<Runner>,
+    runners: Arc<Runners>,
     outputs: AttemptOutputs,
     units: Arc<ResourceUnits>,
     on_event: Box<dyn Fn(ExecutorEvent) + Send + Sync>,
-    lacks: Mutex<LackState>,
+    lacks: Mutex<AllLacks>,
+    /// Told when a check has changed what an account lacks.
+    account_lacks_changed: Arc<tokio::sync::Notify>,
     images: Mutex<ImageState>,
     state: Mutex<ExecutorState>,
     attempt_ended: Condvar,
@@ -93,13 +100,15 @@ struct ExecutorState {
     running_callbacks: usize,
     /// The attempts that have left `running` for a handover.
     handed: Vec<HandedAttempt>,
+    /// What those of them have that run in the runner of an account.
+    handed_remote: Vec<HandedRemoteAttempt>,
     stopped: bool,
 }
 
 /// What an attempt has from before a restart.
-struct Adopted {
-    program: Box<StartedProgram>,
-    units: HeldUnits,
+enum Adopted {
+    Own(Box<StartedProgram>, HeldUnits),
+    Remote(RemoteAttempt, HeldUnits),
 }
 
 impl Executor {
@@ -126,15 +135,17 @@ impl Executor {
             handle: handle.clone(),
             units: Arc::new(ResourceUnits::new(&settings.resources)),
             images: Mutex::default(),
+            runners: Runners::start(&settings),
             settings,
             runner,
             outputs,
             on_event: Box::new(on_event),
             lacks: Mutex::default(),
+            account_lacks_changed: Arc::default(),
             state: Mutex::default(),
             attempt_ended: Condvar::new(),
         });
-        shared.handle.spawn(lacks::report_hung_folders(Arc::downgrade(&shared), shared.runner.shares.hung()));
+        lacks::start_tasks(&shared);
         handover.into_iter().for_each(|handover| shared.adopt(handover));
         shared.runner.start_tasks();
         if shared.settings.isolation.images.is_some() {
@@ -179,9 +190,15 @@ impl Executor {
         Arc::clone(&self.shared.runner.environments)
     }
 
+    /// The runners of accounts.
+    #[must_use]
+    pub fn runners(&self) -> Arc<Runners> {
+        Arc::clone(&self.shared.runners)
+    }
+
     /// Reports that the disk is too full to start programs.
     pub fn disk_is_full(&self) {
-        self.shared.report_lack(NotStarted::Lacks(DISK_SPACE.to_owned()));
+        self.shared.report_lack(Scope::Node, NotStarted::Lacks(DISK_SPACE.to_owned()));
     }
 
     /// Starts an attempt and never blocks. Its end is reported once, after all its processes are gone. For an attempt that takes
@@ -243,10 +260,7 @@ impl ExecutorShared {
         self.handle.spawn(async move {
             let steps = Box::pin(shared.attempt(&dispatch, &running, adopted));
             // The slot becomes free even if the attempt's code panics.
-            let ended = AssertUnwindSafe(steps).catch_unwind().await.unwrap_or_else(|_| {
-                let text = "the attempt's task did not end: it has panicked".to_owned();
-                Ok(Outcome::failure(FailureReason::Exit, text))
-            });
+            let ended = AssertUnwindSafe(steps).catch_unwind().await.unwrap_or_else(|_| Ok(panicked()));
             let has_succeeded = ended.as_ref().is_ok_and(|outcome| outcome.end == AttemptEnd::Success);
             let with = |outcome| ExecutorEvent::Ended(attempt, chunk::end_round(&dispatch, outcome));
             let event = match ended {
@@ -272,6 +286,7 @@ impl ExecutorShared {
         }
         drop(state);
         self.runner.supervisors.close();
+        self.runners.close();
     }
 
     /// Blocks until no attempt, event or build is left.
@@ -325,12 +340,19 @@ impl ExecutorShared {
                 Err(RunError::NotStarted(missing)) => missing,
                 ended => return ended,
             };
-            self.check_images(&missing).await;
+            // Only the node knows its keys.
+            let scope = if self.settings.accounts.is_none() || matches!(missing, NotStarted::Secret(..)) {
+                self.check_images(&missing).await;
+                Scope::Node
+            } else {
+                Scope::Account(spec.account().to_owned())
+            };
             running.set_storing(false);
-            self.report_lack(missing.clone());
             if !spec.extensions.at_most_once {
+                self.report_lack(scope, missing.clone());
                 return Err(RunError::NotStarted(missing));
             }
+            self.report_repeated_lack(scope, missing.clone());
             // An at-most-once attempt must not move to another node. It fails, or waits until this node can start it.
             if let Some(error) = final_error(spec, &missing, &mut hung_since) {
                 return Ok(Outcome::failure(FailureReason::Exit, error));
@@ -342,27 +364,52 @@ impl ExecutorShared {
         }
     }
 
-    /// Decrypts the secrets and waits for the resources of an attempt, and gives it to the runner.
+    /// Decrypts the secrets and waits for the resources of an attempt, and gives it to its runner.
     async fn program(
-        &self,
+        self: &Arc<Self>,
         dispatch: &Dispatch,
         running: &RunningAttempt,
         adopted: Option<Adopted>,
     ) -> Result<Outcome, RunError> {
-        let mut spec = Arc::clone(&dispatch.spec);
-        let (program, units) = if let Some(Adopted { program, units }) = adopted {
-            (Some(program), units)
-        } else {
-            secrets::decrypt_into(&mut spec, self.settings.secrets_key_file.as_deref())?;
-            spec = chunk::with_earlier_results(&spec).map_or(spec, Arc::new);
-            tokio::select! {
-                units = self.units.take(&spec.extensions.resources) => (None, units),
-                ended = running.interrupted() => return ended,
+        let (spec, store) = (Arc::clone(&dispatch.spec), self.runner.own_store());
+        let mut job = Assignment { attempt: dispatch.attempt, spec, resources: BTreeMap::new(), store };
+        match adopted {
+            Some(Adopted::Own(program, units)) => {
+                return self.run_here(&job, Some(program), units, running).await;
             }
+            Some(Adopted::Remote(remote, units)) => {
+                return Box::pin(self.watch_remote(&job, remote, units, running)).await;
+            }
+            None => {}
+        }
+        secrets::decrypt_into(&mut job.spec, self.settings.secrets_key_file.as_deref())?;
+        if let Some(spec) = chunk::with_earlier_results(&job.spec) {
+            job.spec = Arc::new(spec);
+        }
+        let units = tokio::select! {
+            units = self.units.take(&job.spec.extensions.resources) => units,
+            ended = running.interrupted() => return ended,
         };
-        let resources = units.variables(&self.settings.gpus).into_iter().collect();
-        let job = Assignment { attempt: dispatch.attempt, spec, resources };
-        let mut ended = self.runner.run(&job, program, running).await;
+        job.resources = units.variables(&self.settings.gpus).into_iter().collect();
+        if self.settings.accounts.is_none() {
+            return self.run_here(&job, None, units, running).await;
+        }
+        let remote = tokio::select! {
+            biased;
+            ended = running.interrupted() => return ended,
+            remote = Box::pin(self.begin_remote(&job)) => remote?,
+        };
+        Box::pin(self.watch_remote(&job, remote, units, running)).await
+    }
+
+    async fn run_here(
+        &self,
+        job: &Assignment,
+        adopted: Option<Box<StartedProgram>>,
+        units: HeldUnits,
+        running: &RunningAttempt,
+    ) -> Result<Outcome, RunError> {
+        let mut ended = self.runner.run(job, adopted, running).await;
         if let Err(RunError::HandedOver(Some(handed))) = &mut ended {
             handed.units = units.hand_over();
         }
@@ -374,6 +421,11 @@ impl ExecutorShared {
 fn final_error(spec: &JobSpec, missing: &NotStarted, hung_since: &mut Option<Instant>) -> Option<String> {
     match missing {
         NotStarted::Protection(what) => Some(format!("its node lacks {what}")),
+        NotStarted::Account(what) => {
+            // A directory service may be away for a moment.
+            let is_over = hung_since.get_or_insert_with(Instant::now).elapsed() >= HUNG_TIMEOUT;
+            is_over.then(|| format!("its node lacks {what}"))
+        }
         NotStarted::BrokenImage(name) => Some(format!("its node lacks a working image {name}")),
         NotStarted::Folder(folder) => Some(format!("its node has no folder {folder}")),
         NotStarted::Closed(_, closed) => Some(closed.advice(spec)),
@@ -388,7 +440,7 @@ fn final_error(spec: &JobSpec, missing: &NotStarted, hung_since: &mut Option<Ins
             Some(format!("{folder} does not answer on its node"))
         }
         NotStarted::Slow => Some("its folder or its program does not answer on its node".to_owned()),
-        NotStarted::Lacks(_) | NotStarted::File(_) | NotStarted::Secret(..) => None,
+        NotStarted::Lacks(_) | NotStarted::File(_) | NotStarted::Secret(..) | NotStarted::Starter => None,
     }
 }
 

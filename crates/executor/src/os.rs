@@ -14,5 +14,6 @@ pub(crate) mod search;
 pub(crate) mod shortage;
 pub(crate) mod signals;
 pub(crate) mod spawn;
+pub mod starter;
 pub(crate) mod stuck;
 pub(crate) mod usage;

@@ -2,6 +2,7 @@
 //! its whole output, the rest goes to a file and stays readable for a while after the end.
 
 pub(crate) mod captured;
+pub(crate) mod forward;
 mod handover;
 pub(crate) mod head_and_tail;
 pub(crate) mod mask;
@@ -27,6 +28,7 @@ use tokio::task::spawn_blocking;
 use crate::os::moment::Moment;
 use crate::os::usage::{ProgramUsage, UsageMeter};
 use crate::output::captured::{CapturedOutput, UnsuccessfulOutputs};
+use crate::output::forward::ForwardQueue;
 use crate::output::head_and_tail::{HeadAndTail, Output, Overflow};
 use crate::output::progress::ReportedProgress;
 use crate::output::stream_order::StreamOrder;
@@ -89,9 +91,7 @@ impl AttemptOutputs {
     #[must_use]
     pub fn usage(&self) -> Vec<(AttemptRef, ProgramUsage)> {
         let open = self.open.lock();
-        open.iter()
-            .filter_map(|(attempt, capture)| Some((*attempt, capture.meter.lock().as_ref()?.usage()?)))
-            .collect()
+        open.iter().filter_map(|(attempt, capture)| Some((*attempt, capture.usage()?))).collect()
     }
 
     pub(super) fn running(&self) -> Vec<Arc<OutputCapture>> {
@@ -109,6 +109,14 @@ impl AttemptOutputs {
         open.insert(attempt, Arc::clone(&capture));
         drop(open);
         self.started.send_modify(|begun| *begun += 1);
+        capture
+    }
+
+    /// In the runner of an account: makes the capture that [`Self::open`] will return, whose output also goes to the node.
+    pub(super) fn open_forwarding(&self, attempt: AttemptRef) -> Arc<OutputCapture> {
+        let forward = Some(ForwardQueue::default());
+        let capture = Arc::new(OutputCapture { forward, ..OutputCapture::new(None) });
+        self.open.lock().insert(attempt, Arc::clone(&capture));
         capture
     }
 
@@ -205,6 +213,10 @@ pub(super) struct OutputCapture {
     progress: Mutex<Option<ReportedProgress>>,
     /// Is there while the program runs.
     pub(super) meter: Mutex<Option<UsageMeter>>,
+    /// In its place for a program that the runner of an account measures.
+    reported_usage: Mutex<Option<ProgramUsage>>,
+    /// Only in such a runner.
+    forward: Option<ForwardQueue>,
     /// Notifies followers of new output. True when no more output will come.
     updates: watch::Sender<bool>,
 }
@@ -267,6 +279,8 @@ impl OutputCapture {
             last_output: Mutex::new(Moment::now()),
             progress: Mutex::new(None),
             meter: Mutex::new(None),
+            reported_usage: Mutex::new(None),
+            forward: None,
             updates: watch::Sender::new(false),
         }
     }
@@ -286,6 +300,9 @@ impl OutputCapture {
     pub(super) async fn append(&self, piece: &[u8], is_stderr: bool) {
         let stream = if is_stderr { &self.stderr } else { &self.stdout };
         let piece = self.masks.lock()[usize::from(is_stderr)].push(piece);
+        if let Some(queue) = &self.forward {
+            queue.push(&piece, is_stderr);
+        }
         let (overflow, reported) = self.change(is_stderr, |memory| memory.push(&piece));
         *self.last_output.lock() = Moment::now();
         if reported.is_some() {
@@ -307,6 +324,21 @@ impl OutputCapture {
         *self.progress.lock() = progress.map(|(permille, text)| (permille, cut(text)));
     }
 
+    pub(super) fn progress(&self) -> Option<ReportedProgress> {
+        self.progress.lock().clone()
+    }
+
+    pub(super) fn usage(&self) -> Option<ProgramUsage> {
+        let measured = self.meter.lock().as_ref().and_then(UsageMeter::usage);
+        measured.or_else(|| *self.reported_usage.lock())
+    }
+
+    /// Takes what the runner of an account says of the attempt.
+    pub(super) fn set_reported(&self, progress: Option<ReportedProgress>, usage: Option<ProgramUsage>) {
+        self.show(progress.map(|(permille, text)| (permille.min(1_000), text::plain_text(&text))));
+        *self.reported_usage.lock() = usage;
+    }
+
     /// Returns true if a stream is longer than memory can hold, and kept as a whole.
     fn is_kept(&self) -> bool {
         [&self.stdout, &self.stderr]
@@ -317,6 +349,9 @@ impl OutputCapture {
 
     /// Returns the time of the last output, or the time when the capture started if there was none.
     pub(super) fn last_output(&self) -> Moment {
+        if self.forward.as_ref().is_some_and(ForwardQueue::is_full) {
+            return Moment::now();
+        }
         *self.last_output.lock()
     }
 

@@ -5,11 +5,11 @@ pub(crate) mod checks;
 mod closed_folders;
 pub(crate) mod environments;
 mod gather;
-mod input_files;
-mod lasting;
-mod output_files;
+pub(crate) mod input_files;
+pub(crate) mod output_files;
 mod packages;
 pub(crate) mod pool;
+pub(crate) mod process;
 pub(crate) mod program;
 pub(crate) mod run_error;
 pub(crate) mod running;
@@ -18,11 +18,12 @@ pub(crate) mod settings;
 mod shared_inputs;
 pub(crate) mod shares;
 mod step_outputs;
+pub(crate) mod store;
 mod workdir;
 
 use std::io;
 use std::path::Path;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -31,6 +32,7 @@ use protocol::{AttemptRef, JobSpec, Outcome};
 use serde::{Deserialize, Serialize};
 
 use self::environments::Environments;
+use self::input_files::PreparedFolder;
 use self::output_files::ExpectedFiles;
 use self::pool::SupervisorPool;
 use self::program::{Held, Prepared, ProgramLimits, StartedProgram};
@@ -39,6 +41,7 @@ use self::running::RunningAttempt;
 use self::scratch::ScratchFolders;
 use self::settings::ExecutorSettings;
 use self::shares::{Shares, WatchedPaths};
+use self::store::Store;
 use crate::os::usage;
 use crate::output::{AttemptOutputs, OutputCapture};
 use crate::plan::account::Account;
@@ -54,6 +57,9 @@ pub(crate) struct Assignment {
     pub(crate) spec: Arc<JobSpec>,
     /// The variables that name its GPUs and other resources.
     pub(crate) resources: Variables,
+    /// Without it, jobs with large files fail.
+    #[serde(skip)]
+    pub(crate) store: Option<Store>,
 }
 
 /// Runs the programs of one account.
@@ -97,7 +103,7 @@ impl Runner {
         let supervisors = Arc::new(pool);
         Ok(Arc::new(Self {
             account: Account::read(&settings.inherit_env, !settings.allow.is_empty()),
-            environments: Arc::new(Environments::open(&settings.environments, Arc::clone(&supervisors))),
+            environments: Arc::new(Environments::open(&settings, Arc::clone(&supervisors))),
             launchers: Launchers::new(&settings.isolation),
             docker: DockerLink::open(settings.docker.as_ref(), &settings.scratch),
             settings,
@@ -144,9 +150,12 @@ impl Runner {
         let mut ended = tokio::select! {
             biased;
             ended = steps => ended,
-            never = shared_inputs::keep(self.settings.files.as_ref(), spec, kind) => match never {},
+            never = shared_inputs::keep(job.store.as_ref(), spec, kind) => match never {},
         };
-        if let Ok(outcome) = &mut ended {
+        // Under their own account, people get what they would in a shell.
+        if let Ok(outcome) = &mut ended
+            && !self.settings.is_of_account
+        {
             self.explain_denial(outcome, spec, &paths).await;
         }
         let Err(RunError::NotLaunched(_)) = ended else { return ended };
@@ -182,17 +191,29 @@ impl Runner {
             held.environments.push(environment);
             command_line(&program, &around).map_err(RunError::invalid)?;
         }
-        let store = self.settings.files.as_ref();
+        let store = job.store.as_ref();
         let mut files = ExpectedFiles::new(spec, program.kind, around.workdir.clone(), store);
         let copied = shared_inputs::provide(store, spec, program.kind, &mut around).await?;
         if input_files::needs_preparation(&copied) {
-            let copy = input_files::prepare(self, &copied, &mut around.inputs, &mut files, &held.capture);
+            let copy =
+                input_files::prepare(self, store, &copied, &mut around.inputs, &mut files, &held.capture);
             held.prepared = Some(Box::pin(copy).await?);
         }
         let plan = plan(&program, &around).map_err(RunError::invalid)?;
         let timeout_ms = spec.timeout_ms.or(self.settings.class(&spec.class).timeout_ms);
         let limits = ProgramLimits { timeout_ms, quiet_ms: spec.extensions.quiet_limit_ms };
         Ok(Prepared { plan, limits, files, held })
+    }
+
+    /// The store of the node in which this runner is.
+    pub(crate) fn own_store(&self) -> Option<Store> {
+        self.settings.files.clone().map(Store::Own)
+    }
+
+    /// A new name in the scratch folder. The caller creates the folder.
+    pub(crate) fn new_folder(&self, purpose: &str) -> PreparedFolder {
+        let serial = self.next_serial.fetch_add(1, Ordering::Relaxed);
+        PreparedFolder(self.scratch.attempts.join(format!("{purpose}-{serial}")))
     }
 
     fn kind_of(&self, spec: &JobSpec) -> PayloadKind {

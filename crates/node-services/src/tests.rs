@@ -341,6 +341,7 @@ pub fn settings(chaos: bool, logdb: Option<String>) -> Settings {
     Settings {
         name: "n1".into(),
         data: "/nowhere".into(),
+        accounts_group: None,
         listen_host: "127.0.0.1".into(),
         http_port: 1,
         advertise: "n1.test".into(),

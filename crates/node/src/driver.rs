@@ -146,7 +146,7 @@ impl Driver {
         let link = open_link(&Handle::current(), &settings, identity, &me, &senders, services)?;
         stored_files.connect(link.files());
         let executor = open_executor(context, handle, identity, &stored_files.store, &senders, handover)?;
-        let is_idle = watch_load(&senders, &settings)?;
+        let is_idle = watch_load(&senders, &settings, &executor)?;
         let pubsub = open_pubsub(context, handle, identity, &me, &senders, quiet_index)?;
         let (known, client_ports) = (context.handle.members.clone(), context.handle.client_ports.clone());
         let logger = EventLogger::new(identity.node, context.log.clone(), known, client_ports);

@@ -38,6 +38,10 @@ pub struct NodeHandle {
     pub outputs: executor::AttemptOutputs,
     /// The environments of jobs with packages. `None` before the first run of the node.
     pub environments: Arc<parking_lot::Mutex<Option<Arc<executor::Environments>>>>,
+    /// The runners of accounts. `None` before the first run of the node.
+    pub runners: Arc<parking_lot::Mutex<Option<Arc<executor::Runners>>>>,
+    /// Whether the node has accounts, and knows that the level of its cluster allows them.
+    pub has_accounts: Arc<std::sync::atomic::AtomicBool>,
     /// Job history, for jobs that have ended.
     pub history: storage::CurrentHistory,
     /// The numbers of the jobs.
@@ -81,6 +85,8 @@ impl NodeHandle {
             broker: broker::BrokerLinkStats::default(),
             outputs: executor::AttemptOutputs::default(),
             environments: Arc::default(),
+            runners: Arc::default(),
+            has_accounts: Arc::default(),
             history: storage::CurrentHistory::default(),
             files: crate::CurrentFiles::default(),
             members: crate::log_lines::KnownMembers::default(),

@@ -11,6 +11,7 @@
 //! **May not touch:** the inside of a state machine. Only the event loop holds the node core.
 //! **Driven by:** [`run`], which serves until the process is told to exit.
 
+mod account_login;
 pub mod bulk;
 mod disk_recovery;
 mod driver;

@@ -154,6 +154,7 @@ async fn serve(
     tokio::spawn(crate::host_names::watch(context.clone()));
     tokio::spawn(crate::own_address::watch(context.clone()));
     tokio::spawn(crate::lifecycle::restart::local::serve(context.clone()));
+    tokio::spawn(crate::account_login::serve(context.clone()));
     let stopping = context.handle.stop_switch.watch();
     let signals = NodeSignals { requests: receiver, shutdown: shutdown_receiver, stopping };
     let mut event_loop = spawn_event_loop(Lifecycle::new(context.clone(), signals), start)?;

@@ -19,6 +19,8 @@ pub use webhooks::WebhookSettings;
 
 /// Header by which a node reports that it runs the log store.
 pub const LOG_STORE_HEADER: &str = "understudy.logs";
+/// Where the starter of accounts listens.
+pub const STARTER_SOCKET: &str = "/run/understudy-starter";
 
 /// All settings of one node.
 #[derive(Clone, Debug)]
@@ -97,6 +99,8 @@ pub struct Settings {
     pub allow: BTreeSet<String>,
     /// Environment variables that programs inherit: names, or prefixes followed by `*`.
     pub inherit_env: Vec<String>,
+    /// The Unix group whose members' jobs run under their own accounts. `None`: all run under the node's.
+    pub accounts_group: Option<String>,
     /// Disk space for the environments of jobs with packages.
     pub packages_disk_bytes: u64,
     /// Whether and how programs are isolated.

@@ -11,7 +11,7 @@
 //!                ├─▶ demo ──▶ the same, and the HTTP API of its nodes      stops the leader, then ends
 //!                ├─▶ run, submit, status … ──▶ client_cli (HTTP) ──▶ any node
 //!                ├─▶ bench ──▶ bench::run                           measures, then ends
-//!                └─▶ simulate ──▶ simulator;  keeper, chunk-runner ──▶ executor::supervisor
+//!                └─▶ simulate ──▶ simulator;  keeper, chunk-runner, starter, runner ──▶ executor
 //!   links named sbatch, squeue … ──▶ client_cli::slurm;  the link named docker ──▶ executor
 //! ```
 //!
@@ -54,6 +54,13 @@ fn main() -> ExitCode {
     system::name_lookup::use_built_in_sources();
     if let Some(exit) = client_cli::slurm::run_if_called() {
         return exit.into();
+    }
+    // The starter is root, so nothing before this line may do more than look at the arguments.
+    if std::env::args_os().nth(1).is_some_and(|word| word == executor::starter::STARTER) {
+        return executor::starter::main();
+    }
+    if std::env::args_os().nth(1).is_some_and(|word| word == executor::starter::RUNNER) {
+        return executor::run_as_runner(|| logdb::diagnostics::print_with(output::print_notice));
     }
     let cli = Cli::read();
     let outcome = run_command(cli);

@@ -8,6 +8,7 @@
 //!      └────── values ──check of each row──▶ node::settings::Settings, ClientWebSettings, logdb::LogStoreSettings
 //! ```
 
+mod accounts;
 mod check;
 mod flags;
 mod gpus;
@@ -35,6 +36,7 @@ pub(crate) use self::replaced::replaced_by_flags;
 pub(crate) use self::row::{ACCESS_TITLE, invalid, is_service_link};
 pub(crate) use self::services::{ClientWebFlags, ClientWebSettings, LogdbFlags};
 pub(crate) use self::written::{HEADER, SettingsFile, flags_of_file, is_set_up, read_file};
+pub(crate) use accounts::check_accounts;
 
 #[cfg(test)]
 mod reference_tests;

@@ -58,6 +58,10 @@ async fn shrink(context: &ApiContext) -> Result<(), String> {
     if let Some(environments) = environments {
         environments.remove_unused().await;
     }
+    let runners = context.node.handle.runners.lock().clone();
+    if let Some(runners) = runners {
+        runners.remove_unused_environments().await;
+    }
     if context.node.handle.routing.forwards()
         && context.view().await.is_ok_and(|view| view.ledger.applied() == 0)
     {

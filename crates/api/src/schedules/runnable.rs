@@ -242,11 +242,17 @@ pub(crate) async fn workdir(State(context): State<ApiContext>, RawQuery(query): 
 async fn look_up(context: &ApiContext, needs: Needs) -> Option<Found> {
     let Needs { submitter, folder, program, token_file } = needs;
     let isolation = context.node.settings.isolation.clone();
+    let has_accounts = context.node.settings.accounts_group.is_some();
     let permit = LOOKUPS.acquire().await.ok()?;
     let found = node::on_own_thread(move || {
         let _permit = permit;
+        // What is closed to the node may be open to the submitter.
+        let is_closed =
+            |path: &String| has_accounts && path.starts_with('/') && node::closed_folder(path).is_some();
+        let is_unknown = folder.iter().chain(&program).any(is_closed);
         match (folder, program) {
             (Some(folder), _) if !isolation.shares(&submitter, folder.as_ref()) => Found::NotShared,
+            _ if is_unknown => Found::All,
             (Some(folder), _) if !node::is_folder(&folder) => Found::NoFolder,
             (_, Some(path)) if path.contains('/') && !isolation.shows(&submitter, path.as_ref()) => {
                 Found::NoProgram

@@ -131,6 +131,8 @@ fn lacks_token(context: &ApiContext, view: &NodeView, submitter: &str) -> bool {
     let Some(tokens) = &context.node.settings.security.tokens else { return false };
     let (tokens, people) = (tokens.now(), view.ledger.people());
     view.ledger.level() >= protocol::people::LEVEL
+        // Members need none.
+        && context.node.settings.accounts_group.is_none()
         && !submitter.is_empty()
         && (people.version > 0 || tokens.names().next().is_some())
         && !people.persons.contains_key(submitter)

@@ -4,6 +4,7 @@
 //!   the attempt               what is handed over                                the next program
 //!   has no program yet ─────▶ its dispatch ────────────────────────────────────▶ begins it
 //!   has a program ──────────▶ also its supervisor, pipes, output, times, units ─▶ watches it
+//!   is in a runner process ─▶ its sockets, output, units, stored results ───────▶ reads its reports
 //!   stores its results ─────▶ nothing: the handover waits
 //! ```
 //! The process stays the same, so the supervisors remain its children and their sockets stay open. They notice nothing.
@@ -11,6 +12,7 @@
 //! Compatibility: later releases read [`ExecutorHandover`] and all types in it, and speak with the supervisors that it names. A change
 //! of either needs a new version of the node's handover record.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,6 +21,7 @@ use std::time::Duration;
 use protocol::{AttemptRef, Dispatch, LossCause};
 use serde::{Deserialize, Serialize};
 
+use super::accounts::attempt::{AdoptedConnections, HandedRemoteAttempt, RemoteAttempt};
 use super::{Adopted, Executor, ExecutorEvent, ExecutorShared};
 use crate::os::moment::Moment;
 use crate::output::HandedOutputs;
@@ -36,6 +39,9 @@ pub struct ExecutorHandover {
     /// The next numbers for names of folders and cgroups.
     next_folder: u64,
     next_serial: u64,
+    /// The attempts among these that run in the runners of accounts. The node's record has them behind all else.
+    #[serde(skip)]
+    pub remote: Vec<HandedRemoteAttempt>,
 }
 
 /// One attempt in a handover.
@@ -83,10 +89,16 @@ impl Executor {
         let _ = self.shared.handle.spawn(async move { supervisors.end_idle().await }).await;
         self.shared.stop();
         let attempts = std::mem::take(&mut self.shared.state.lock().handed);
+        let remote = std::mem::take(&mut self.shared.state.lock().handed_remote);
         let with_program = attempts.iter().filter(|handed| handed.program.is_some());
+        let with_output = with_program.map(|handed| handed.dispatch.attempt);
         Some(ExecutorHandover {
-            outputs: self.shared.outputs.hand_over(with_program.map(|handed| handed.dispatch.attempt)),
+            outputs: self
+                .shared
+                .outputs
+                .hand_over(with_output.chain(remote.iter().map(|handed| handed.attempt))),
             attempts,
+            remote,
             next_folder: runner.supervisors.next_folder.load(Ordering::Relaxed),
             next_serial: runner.next_serial.load(Ordering::Relaxed),
         })
@@ -112,16 +124,26 @@ impl ExecutorShared {
         self.runner.supervisors.next_folder.store(handover.next_folder, Ordering::Relaxed);
         self.runner.next_serial.store(handover.next_serial, Ordering::Relaxed);
         self.outputs.adopt(handover.outputs, &self.settings.scratch);
+        let mut remote: BTreeMap<_, _> =
+            handover.remote.into_iter().map(|handed| (handed.attempt, handed)).collect();
+        let mut connections = AdoptedConnections::default();
         // All programs have their units before another attempt can take any.
         let adopt = |HandedAttempt { dispatch, began, is_cancelled, program }| {
             let running = RunningAttempt::adopted(began);
             if is_cancelled {
                 running.request_stop(StopLevel::Cancel);
             }
-            let program = program.map(|handed| {
+            let mut program = program.map(|handed| {
                 let units = self.units.adopt(handed.units.clone());
-                self.runner.adopt(*handed, &dispatch).map(|program| Adopted { program, units })
+                self.runner.adopt(*handed, &dispatch).map(|program| Adopted::Own(program, units))
             });
+            if let Some(handed) = remote.remove(&dispatch.attempt) {
+                let units = self.units.adopt(handed.units.clone());
+                program = Some(
+                    RemoteAttempt::adopt(handed, &self.runners, &mut connections)
+                        .map(|remote| Adopted::Remote(remote, units)),
+                );
+            }
             (dispatch, running, program.transpose())
         };
         for (dispatch, running, program) in handover.attempts.into_iter().map(adopt).collect::<Vec<_>>() {

@@ -1,6 +1,8 @@
 //! Tracks what this node lacks to start programs. An attempt that cannot start reveals the lack, and the node checks until it is
 //! gone. The attempt goes to another node and does not count as a failure. Only an attempt that must run at most once stays here:
 //! it waits, or fails if its folder is missing or does not answer.
+//!
+//! What the runner of an account lacks holds for that account alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -9,11 +11,15 @@ use std::time::{Duration, Instant};
 use protocol::hung_folders::is_within;
 use protocol::{FileLack, FileSum};
 use system::Backoff;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
+use tokio::task::AbortHandle;
 use worker::MissingResources;
 
+use super::accounts::{HungFolders, checked_answer};
 use super::{ExecutorEvent, ExecutorShared};
 use crate::os::shortage::has_room;
+use crate::runner::checks::{Check, CheckAnswer};
+use crate::runner::process::messages::Task;
 use crate::runner::run_error::{MeantFolder, NeededFile, NotStarted};
 
 /// Most missing folders that a node remembers, and most hung ones that it reports. If it forgets one, the next attempt that needs the folder reveals it again.
@@ -26,10 +32,40 @@ const FILE_REMEMBERED: Duration = Duration::from_secs(3_600);
 /// The same for secrets. Only the next attempt shows whether one has been set again, or the key has arrived.
 const MAX_SECRETS: usize = 256;
 const SECRET_REMEMBERED: Duration = Duration::from_secs(30);
+/// The same for accounts. Their checks keep a runner alive, so they end when no job has met a lack for so long.
+const MAX_ACCOUNTS: usize = 256;
+const ACCOUNT_REMEMBERED: Duration = Duration::from_secs(3_600);
+/// Least time between two checks, and between two reports of what they have found for accounts.
+const LEAST_PAUSE: Duration = Duration::from_secs(1);
 
-/// What the node lacks now, and the state of the repeated checks.
+/// Whose jobs a lack keeps away.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    Node,
+    Account(String),
+}
+
 #[derive(Debug, Default)]
-pub(super) struct LackState {
+pub(super) struct AllLacks {
+    node: LackState,
+    accounts: BTreeMap<String, LackState>,
+    /// What the node was told last.
+    published: MissingResources,
+}
+
+/// The task that repeats the checks of a scope. Dropping this ends it.
+#[derive(Debug)]
+struct CheckTask(AbortHandle);
+
+impl Drop for CheckTask {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// What one scope lacks now, and the state of the repeated checks.
+#[derive(Debug, Default)]
+struct LackState {
     lacks: MissingResources,
     /// For each of its files, what cannot be fetched, the size of the folder that needs it, and when it was found lacking.
     files: BTreeMap<FileSum, (FileSum, u64, Instant)>,
@@ -39,7 +75,8 @@ pub(super) struct LackState {
     secrets: BTreeMap<String, Instant>,
     /// The hung folder that the node itself needs to start programs.
     own_hung: Option<String>,
-    is_checking: bool,
+    reported_at: Option<Instant>,
+    checks: Option<CheckTask>,
     backoff: Backoff,
 }
 
@@ -78,50 +115,50 @@ fn answer_from(folder: &str) -> String {
     format!("an answer from {folder}")
 }
 
-impl ExecutorShared {
-    /// Records that a program could not be started and reports the lack to the node. Starts
-    /// the repeated checks if none are running.
-    pub(super) fn report_lack(self: &Arc<Self>, missing: NotStarted) {
-        let mut state = self.lacks.lock();
-        let before = state.lacks.clone();
+impl LackState {
+    fn add(&mut self, missing: NotStarted) {
         match missing {
-            NotStarted::Lacks(what) => state.lacks.for_all = Some(what),
-            NotStarted::Protection(_) | NotStarted::BrokenImage(_) | NotStarted::Slow => return,
-            NotStarted::Hung { folder, workdir: None } => state.lacks.hung_programs = Some(folder),
+            NotStarted::Lacks(what) | NotStarted::Account(what) | NotStarted::Protection(what) => {
+                self.lacks.for_all = Some(what);
+            }
+            NotStarted::BrokenImage(name) => self.lacks.for_all = Some(format!("a working image {name}")),
+            NotStarted::Slow => self.lacks.for_all = Some(answer_from("a path of a job")),
+            NotStarted::Starter => {}
+            NotStarted::Hung { folder, workdir: None } => self.lacks.hung_programs = Some(folder),
             NotStarted::Hung { workdir: Some(workdir), .. } => {
-                if state.lacks.hung_workdirs.len() >= MAX_FOLDERS {
-                    state.lacks.hung_workdirs.pop_first();
+                if self.lacks.hung_workdirs.len() >= MAX_FOLDERS {
+                    self.lacks.hung_workdirs.pop_first();
                 }
-                state.lacks.hung_workdirs.insert(workdir);
+                self.lacks.hung_workdirs.insert(workdir);
             }
             // The leader cannot tell which jobs need it.
             NotStarted::OwnHung(folder) => {
-                state.lacks.for_all = Some(answer_from(&folder));
-                state.own_hung = Some(folder);
+                self.lacks.for_all = Some(answer_from(&folder));
+                self.own_hung = Some(folder);
             }
-            NotStarted::Folder(folder) => state.add_folder(folder),
+            NotStarted::Folder(folder) => self.add_folder(folder),
             NotStarted::Closed(folder, closed) => {
-                state.add_folder(folder.clone());
-                state.lacks.closed.insert(folder, *closed);
+                self.add_folder(folder.clone());
+                self.lacks.closed.insert(folder, *closed);
             }
-            NotStarted::OtherFolder(meant) => state.add_other_folder(meant),
+            NotStarted::OtherFolder(meant) => self.add_other_folder(meant),
             NotStarted::Secret(secret, why) => {
-                if state.secrets.len() >= MAX_SECRETS {
-                    state.secrets.pop_first();
+                if self.secrets.len() >= MAX_SECRETS {
+                    self.secrets.pop_first();
                 }
-                if state.secrets.insert(secret.digest(), Instant::now()).is_none() {
+                if self.secrets.insert(secret.digest(), Instant::now()).is_none() {
                     tracing::warn!(name: "lacks", "Takes no jobs of {:?} that need the secret {}: {why}", secret.owner, secret.name);
                 }
-                state.lacks.secrets = state.secrets.keys().cloned().collect();
+                self.lacks.secrets = self.secrets.keys().cloned().collect();
             }
             NotStarted::File(NeededFile { sum, content, name, lack, folder_bytes }) => {
-                if state.files.len() >= MAX_FILES
-                    && let Some((first, _)) = state.files.pop_first()
+                if self.files.len() >= MAX_FILES
+                    && let Some((first, _)) = self.files.pop_first()
                 {
-                    state.lacks.files.remove(&first);
+                    self.lacks.files.remove(&first);
                 }
-                state.files.insert(sum, (content, folder_bytes, Instant::now()));
-                if state.lacks.files.insert(sum, lack) != Some(lack) {
+                self.files.insert(sum, (content, folder_bytes, Instant::now()));
+                if self.lacks.files.insert(sum, lack) != Some(lack) {
                     let why = if lack == FileLack::Missing {
                         "no node that answers has it"
                     } else {
@@ -131,118 +168,257 @@ impl ExecutorShared {
                 }
             }
         }
-        state.set_hung(&self.runner.shares.hung().borrow());
-        if state.lacks != before {
-            (self.on_event)(ExecutorEvent::Lacks(state.lacks.clone()));
+    }
+
+    /// What a runner is to look at again.
+    fn to_check(&self) -> Check {
+        let other_folders =
+            self.other_folders.iter().map(|(digest, (meant, _))| (digest.clone(), meant.clone()));
+        Check {
+            for_all: self.lacks.for_all.is_some() && self.own_hung.is_none(),
+            folders: self.lacks.folders.clone(),
+            other_folders: other_folders.collect(),
         }
-        if !std::mem::replace(&mut state.is_checking, true) {
+    }
+
+    /// Forgets what a check has found, and what is old. Anything reported during the check stays until the next one. `for_all` is
+    /// that of before it. Returns true if something is still missing.
+    fn take_answer(&mut self, check: &Check, for_all: Option<&str>, answer: CheckAnswer) -> bool {
+        let lacks = &mut self.lacks;
+        if lacks.for_all.as_deref() == for_all {
+            lacks.for_all = self.own_hung.as_deref().map(answer_from).or(answer.for_all);
+        }
+        lacks.folders.retain(|folder| !check.folders.contains(folder) || answer.folders.contains(folder));
+        lacks.closed.retain(|folder, _| !check.folders.contains(folder));
+        lacks.closed.extend(answer.closed.into_iter().filter(|(folder, _)| lacks.folders.contains(folder)));
+        self.other_folders.retain(|digest, (_, since)| {
+            let is_found = check.other_folders.contains_key(digest) && !answer.other_folders.contains(digest);
+            !is_found && since.elapsed() < OTHER_FOLDER_REMEMBERED
+        });
+        lacks.other_folders = self.other_folders.keys().cloned().collect();
+        self.secrets.retain(|_, since| since.elapsed() < SECRET_REMEMBERED);
+        lacks.secrets = self.secrets.keys().cloned().collect();
+        lacks.files.retain(|sum, _| self.files.contains_key(sum));
+        // Hung folders need no checks: a thread waits for each.
+        lacks.for_all.is_some()
+            || lacks.folders.len() + lacks.other_folders.len() + lacks.secrets.len() + lacks.files.len() > 0
+    }
+}
+
+impl AllLacks {
+    fn of(&mut self, scope: &Scope) -> &mut LackState {
+        let Scope::Account(account) = scope else { return &mut self.node };
+        if self.accounts.len() >= MAX_ACCOUNTS && !self.accounts.contains_key(account) {
+            let oldest = self.accounts.values().map(|state| state.reported_at).min();
+            self.accounts.retain(|_, state| Some(state.reported_at) != oldest);
+        }
+        self.accounts.entry(account.clone()).or_default()
+    }
+
+    fn missing(&self) -> MissingResources {
+        let mut missing = self.node.lacks.clone();
+        for (account, state) in &self.accounts {
+            if state.lacks != MissingResources::default() {
+                missing.accounts.insert(account.clone(), state.lacks.clone());
+            }
+        }
+        missing
+    }
+}
+
+impl ExecutorShared {
+    /// Records that a program could not be started and reports the lack to the node. Starts
+    /// the repeated checks if none are running.
+    pub(super) fn report_lack(self: &Arc<Self>, scope: Scope, missing: NotStarted) {
+        self.add_lack(scope, missing);
+        self.publish_lacks(&mut self.lacks.lock());
+    }
+
+    /// The same for an attempt that stays and tries again. The queue of events has no room for all that a runner may then report.
+    pub(super) fn report_repeated_lack(self: &Arc<Self>, scope: Scope, missing: NotStarted) {
+        if scope == Scope::Node {
+            return self.report_lack(scope, missing);
+        }
+        self.add_lack(scope, missing);
+        self.account_lacks_changed.notify_one();
+    }
+
+    fn add_lack(self: &Arc<Self>, scope: Scope, mut missing: NotStarted) {
+        // The node's offer keeps further such jobs away. A runner must not change that, so its account pauses until the next check.
+        let is_offered =
+            matches!(missing, NotStarted::Protection(_) | NotStarted::BrokenImage(_) | NotStarted::Slow);
+        if missing == NotStarted::Starter || (is_offered && scope == Scope::Node) {
+            return;
+        }
+        let hung = self.hung_of(&scope);
+        // Until the runner has reported the folder, nothing else keeps the job away.
+        if let NotStarted::Hung { folder, .. } = &missing
+            && scope != Scope::Node
+            && !hung.contains(folder)
+        {
+            missing = NotStarted::Lacks(answer_from(folder));
+        }
+        let mut all = self.lacks.lock();
+        let state = all.of(&scope);
+        let before = state.lacks.for_all.clone();
+        state.add(missing);
+        state.set_hung(&hung);
+        state.reported_at = Some(Instant::now());
+        if let (Scope::Account(account), Some(what)) = (&scope, &state.lacks.for_all)
+            && before.as_ref() != Some(what)
+        {
+            tracing::warn!(name: "lacks", "Takes no jobs of the account {account:?}: this node lacks {what}");
+        }
+        if state.checks.is_none() {
             state.backoff.failed();
-            self.handle.spawn(check_repeatedly(Arc::downgrade(self)));
+            let task = self.handle.spawn(check_repeatedly(Arc::downgrade(self), scope));
+            state.checks = Some(CheckTask(task.abort_handle()));
+        }
+    }
+
+    fn hung_of(&self, scope: &Scope) -> BTreeSet<String> {
+        match scope {
+            Scope::Node => self.runner.shares.hung().borrow().clone(),
+            Scope::Account(account) => self.runners.hung_of(account),
+        }
+    }
+
+    fn publish_lacks(&self, all: &mut AllLacks) {
+        let missing = all.missing();
+        if all.published != missing {
+            all.published = missing.clone();
+            (self.on_event)(ExecutorEvent::Lacks(missing));
         }
     }
 
     /// Checks once what is still missing. Returns true if something is.
-    async fn check_lacks(self: &Arc<Self>) -> bool {
-        let known = self.lacks.lock().lacks.clone();
-        let mut for_all = self.lacks.lock().own_hung.as_deref().map(answer_from);
-        if known.for_all.is_some() && for_all.is_none() {
-            for_all = self.runner.try_to_start().await.err();
-        }
-        let mut folders = Vec::new();
-        for folder in &known.folders {
-            if !self.runner.has_folder(folder.clone()).await {
-                folders.push(folder.clone());
-            }
-        }
-        let mut closed = self.runner.closed_among(&folders).await;
-        self.check_files().await;
-        self.check_other_folders().await;
-        let mut state = self.lacks.lock();
-        // Anything reported during this check stays until the next one.
-        let folders = state.lacks.folders.difference(&known.folders).cloned().chain(folders).collect();
-        for (folder, why) in &state.lacks.closed {
-            if !known.folders.contains(folder) {
-                closed.insert(folder.clone(), why.clone());
-            }
-        }
-        let for_all =
-            if state.lacks.for_all == known.for_all { for_all } else { state.lacks.for_all.clone() };
-        state.secrets.retain(|_, since| since.elapsed() < SECRET_REMEMBERED);
-        let secrets = state.secrets.keys().cloned().collect();
-        let files = state.lacks.files.iter().filter(|(sum, _)| state.files.contains_key(sum));
-        let mut now = MissingResources {
-            for_all,
-            folders,
-            closed,
-            other_folders: state.other_folders.keys().cloned().collect(),
-            secrets,
-            files: files.map(|(sum, lack)| (*sum, *lack)).collect(),
-            ..MissingResources::default()
+    async fn check_lacks(self: &Arc<Self>, scope: &Scope) -> bool {
+        let (check, for_all, files) = {
+            let mut all = self.lacks.lock();
+            let state = all.of(scope);
+            (state.to_check(), state.lacks.for_all.clone(), state.files.clone())
         };
-        let is_complete = now == MissingResources::default();
-        // Hung folders need no checks: a thread waits for each.
-        now.hung.clone_from(&state.lacks.hung);
-        now.hung_workdirs.clone_from(&state.lacks.hung_workdirs);
-        now.hung_programs.clone_from(&state.lacks.hung_programs);
-        if state.lacks != now {
-            state.lacks = now.clone();
-            (self.on_event)(ExecutorEvent::Lacks(now));
+        let answer = self.ask_runner(scope, &check).await;
+        let found_files = self.found_files(files).await;
+        let mut all = self.lacks.lock();
+        let state = all.of(scope);
+        state.files.retain(|sum, _| !found_files.contains(sum));
+        let mut is_lacking = state.take_answer(&check, for_all.as_deref(), answer);
+        if *scope != Scope::Node && state.reported_at.is_none_or(|at| at.elapsed() >= ACCOUNT_REMEMBERED) {
+            *state = LackState { checks: state.checks.take(), ..LackState::default() };
+            state.set_hung(&self.hung_of(scope));
+            is_lacking = false;
         }
-        if is_complete {
-            state.is_checking = false;
+        if !is_lacking {
+            // This ends the task that has called.
+            state.checks = None;
             state.backoff.recovered();
         }
-        !is_complete
+        match scope {
+            Scope::Node => self.publish_lacks(&mut all),
+            Scope::Account(_) => self.account_lacks_changed.notify_one(),
+        }
+        is_lacking
     }
 
-    /// Forgets the folders that this node has now, because a share was mounted, and the old ones.
-    async fn check_other_folders(&self) {
-        let others = self.lacks.lock().other_folders.clone();
-        for (digest, (meant, since)) in others {
-            if since.elapsed() >= OTHER_FOLDER_REMEMBERED || self.runner.has_very_folder(meant).await {
-                self.lacks.lock().other_folders.remove(&digest);
+    async fn ask_runner(self: &Arc<Self>, scope: &Scope, check: &Check) -> CheckAnswer {
+        let Scope::Account(account) = scope else {
+            let mut answer = self.runner.check_again(check.clone()).await;
+            if check.for_all && answer.for_all.is_none() {
+                answer.for_all = self.runners.check_starter().await.err();
             }
+            return answer;
+        };
+        if *check == Check::default() {
+            return CheckAnswer::default();
+        }
+        match self.runners.ask(account, &Task::Check(check.clone())).await {
+            Ok(answer) => checked_answer(answer, check),
+            Err(what) => CheckAnswer { for_all: Some(what), ..CheckAnswer::default() },
         }
     }
 
-    /// Forgets the stored files that this node could get now.
-    async fn check_files(&self) {
-        let (Some(store), files) = (&self.settings.files, self.lacks.lock().files.clone()) else { return };
+    /// Those of these stored files that this node could get now, or has remembered for long enough.
+    async fn found_files(&self, files: BTreeMap<FileSum, (FileSum, u64, Instant)>) -> BTreeSet<FileSum> {
+        let mut found = BTreeSet::new();
+        let Some(store) = &self.settings.files else { return found };
         for (sum, (content, folder_bytes, since)) in files {
             let has_room = has_room(&self.settings.scratch, folder_bytes);
             if since.elapsed() >= FILE_REMEMBERED || (has_room && store.lack(content).await.is_none()) {
-                self.lacks.lock().files.remove(&sum);
+                found.insert(sum);
             }
         }
+        found
     }
 }
 
+pub(super) fn start_tasks(shared: &Arc<ExecutorShared>) {
+    tokio::spawn(report_hung_folders(Arc::downgrade(shared), shared.runner.shares.hung()));
+    if shared.settings.accounts.is_none() {
+        return;
+    }
+    let changed = Arc::clone(&shared.account_lacks_changed);
+    tokio::spawn(report_accounts(Arc::downgrade(shared), changed, shared.runners.hung.subscribe()));
+    let shared = Arc::clone(shared);
+    // So that `status` shows a missing starter before a job needs it.
+    tokio::spawn(async move {
+        if let Err(what) = shared.runners.check_starter().await {
+            shared.report_lack(Scope::Node, NotStarted::Lacks(what));
+        }
+    });
+}
+
 /// Tells the node of each change of the hung folders, until it has stopped.
-pub(super) async fn report_hung_folders(
-    shared: Weak<ExecutorShared>,
-    mut hung: watch::Receiver<BTreeSet<String>>,
-) {
+async fn report_hung_folders(shared: Weak<ExecutorShared>, mut hung: watch::Receiver<BTreeSet<String>>) {
     while hung.changed().await.is_ok() {
         let Some(shared) = shared.upgrade().filter(|shared| !shared.has_stopped()) else { return };
-        let mut state = shared.lacks.lock();
-        let before = state.lacks.clone();
-        state.set_hung(&hung.borrow_and_update());
-        if state.lacks != before {
-            (shared.on_event)(ExecutorEvent::Lacks(state.lacks.clone()));
+        let mut all = shared.lacks.lock();
+        all.node.set_hung(&hung.borrow_and_update());
+        shared.publish_lacks(&mut all);
+    }
+}
+
+/// Tells the node what checks and runners have found for accounts. It pauses, because the queue of events is short.
+async fn report_accounts(
+    shared: Weak<ExecutorShared>,
+    changed: Arc<Notify>,
+    mut hung: watch::Receiver<HungFolders>,
+) {
+    loop {
+        tokio::select! {
+            () = changed.notified() => {}
+            is_open = hung.changed() => if is_open.is_err() { return },
         }
+        let Some(shared) = shared.upgrade().filter(|shared| !shared.has_stopped()) else { return };
+        let with_hung: Vec<String> =
+            hung.borrow_and_update().keys().map(|(account, _)| account.clone()).collect();
+        {
+            let mut all = shared.lacks.lock();
+            for account in with_hung {
+                all.of(&Scope::Account(account));
+            }
+            for (account, state) in &mut all.accounts {
+                state.set_hung(&shared.runners.hung_of(account));
+            }
+            shared.publish_lacks(&mut all);
+        }
+        drop(shared);
+        tokio::time::sleep(LEAST_PAUSE).await;
     }
 }
 
 /// Repeats the check with growing pauses, until nothing is missing or the node has stopped.
-async fn check_repeatedly(shared: Weak<ExecutorShared>) {
+async fn check_repeatedly(shared: Weak<ExecutorShared>, scope: Scope) {
     loop {
-        let Some(pause) = shared.upgrade().map(|shared| shared.lacks.lock().backoff.next_pause()) else {
+        let Some(pause) = shared.upgrade().map(|shared| shared.lacks.lock().of(&scope).backoff.next_pause())
+        else {
             return;
         };
-        tokio::time::sleep(pause.max(Duration::from_secs(1))).await;
+        tokio::time::sleep(pause.max(LEAST_PAUSE)).await;
         let Some(shared) = shared.upgrade().filter(|shared| !shared.has_stopped()) else { return };
         // A separate task, because the runtime panics if the system cannot create a thread.
-        let check = tokio::spawn(async move { shared.check_lacks().await });
+        let scope = scope.clone();
+        let check = tokio::spawn(async move { shared.check_lacks(&scope).await });
         if matches!(check.await, Ok(false)) {
             return;
         }

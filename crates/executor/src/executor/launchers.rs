@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use super::{Executor, ExecutorEvent, ExecutorShared};
-use crate::os::search::find_uv;
+use crate::os::search::{find_program, find_uv};
 use crate::runner::run_error::NotStarted;
 use crate::runner::shares::threads::on_own_thread;
 
@@ -60,15 +60,19 @@ pub(super) async fn watch_images(executor: Weak<ExecutorShared>) {
 impl Executor {
     /// Reports whether the node has uv: at once, and then each change until the executor stops.
     pub fn watch_uv(&self) {
-        self.shared.handle.spawn(report_uv(Arc::downgrade(&self.shared)));
+        self.shared
+            .handle
+            .spawn(report_uv(Arc::downgrade(&self.shared), self.shared.settings.accounts.is_some()));
     }
 }
 
-async fn report_uv(executor: Weak<ExecutorShared>) {
+async fn report_uv(executor: Weak<ExecutorShared>, has_accounts: bool) {
+    // Other accounts cannot run what is in the node's home folder.
+    let find = move || if has_accounts { find_program("uv") } else { find_uv() };
     let mut reported = None;
     loop {
         // A folder in `PATH` may hang. That keeps one thread, and not the executor.
-        let found = on_own_thread(|| find_uv().is_some()).await;
+        let found = on_own_thread(move || find().is_some()).await;
         let Some(running) = executor.upgrade().filter(|executor| !executor.has_stopped()) else { return };
         if let Ok(has_uv) = found
             && reported.replace(has_uv) != Some(has_uv)

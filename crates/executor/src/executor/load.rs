@@ -17,6 +17,7 @@ mod tests;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
@@ -28,6 +29,7 @@ use sysinfo::{MemoryRefreshKind, System};
 use system::processes::{PROC, kib_field, stat, tree};
 use text::parse_milli;
 
+use crate::executor::accounts::Runners;
 use crate::executor::allocation::Allocation;
 use crate::os::node_cgroup::NodeCgroup;
 
@@ -49,6 +51,7 @@ pub struct LoadMeter {
     proc: PathBuf,
     cores_milli: u32,
     allocation: Allocation,
+    runners: Option<Arc<Runners>>,
     system: Option<System>,
     data: PathBuf,
     last_sample: Option<CpuSample>,
@@ -87,6 +90,7 @@ impl LoadMeter {
             proc: root.join("proc"),
             cores_milli: cores().saturating_mul(1_000),
             allocation: Allocation::default(),
+            runners: None,
             system: System::new().ok(),
             data: data.to_path_buf(),
             last_sample: None,
@@ -100,6 +104,12 @@ impl LoadMeter {
     #[must_use]
     pub fn within(self, allocation: Allocation) -> Self {
         Self { allocation, ..self }
+    }
+
+    /// Counts the processes of these runners as the node's, whose descendants they are not.
+    #[must_use]
+    pub fn with_runners(self, runners: Arc<Runners>) -> Self {
+        Self { runners: Some(runners), ..self }
     }
 
     /// Returns the current load. Processor use is the average since the last call, slightly smoothed, and 0 at the
@@ -206,7 +216,11 @@ impl LoadMeter {
         let own_pid = getpid().as_raw();
         let is_alone = self.proc == Path::new(PROC) && has_no_children();
         let (mut ticks, mut threads, mut memory_bytes) = (0, 0, 0);
-        for pid in if is_alone { vec![own_pid] } else { tree(&self.proc, own_pid, PROCESSES) } {
+        let mut pids = if is_alone { vec![own_pid] } else { tree(&self.proc, own_pid, PROCESSES) };
+        for starter in self.runners.iter().flat_map(|runners| runners.starters()) {
+            pids.extend(tree(&self.proc, starter, PROCESSES.saturating_sub(pids.len())));
+        }
+        for pid in pids {
             if let Some(stat) = stat(&self.proc, pid) {
                 ticks += stat.own_ticks + stat.ended_children_ticks;
                 threads += stat.threads;

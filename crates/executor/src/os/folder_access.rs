@@ -72,6 +72,7 @@ fn describe(denied: Denied, real: &Path, refuser: &Path) -> Option<ClosedFolder>
         refuser: refuser.to_str()?.into(),
         group_bits: (fs::metadata(refuser).ok()?.mode() >> 3) as u8 & 7,
         is_home: homes.any(|home| Path::new(home).starts_with(real)) || is_given_to_owner(real),
+        is_of_submitter: false,
         is_nfs: statfs(refuser).is_ok_and(|found| found.filesystem_type() == NFS_SUPER_MAGIC),
     })
 }

@@ -97,6 +97,8 @@ impl HandedCapture {
             last_output: Mutex::new(self.last_output),
             progress: Mutex::new(self.progress),
             meter: Mutex::new(self.meter),
+            reported_usage: Mutex::new(None),
+            forward: None,
             updates: watch::Sender::new(has_ended),
         })
     }

@@ -29,10 +29,7 @@ pub(crate) struct Account {
 impl Account {
     /// `inherited` are the patterns of the setting `inherit_env`.
     pub(crate) fn read(inherited: &[String], runs_scripts: bool) -> Self {
-        let mut variables = own_variables();
-        variables
-            .retain(|name, _| is_inherited(name) || inherited.iter().any(|pattern| is_named(pattern, name)));
-        variables.insert("PATH".into(), search_path());
+        let mut variables = inherited_variables(inherited);
         let user = user_name();
         // The shell is that of cron: the user of a service has `nologin`.
         let of_login = [("USER", user.as_str()), ("LOGNAME", &user), ("SHELL", "/bin/sh")];
@@ -94,6 +91,21 @@ impl Account {
         }
         self.real_home.get()
     }
+}
+
+fn inherited_variables(inherited: &[String]) -> Variables {
+    let mut variables = own_variables();
+    variables.retain(|name, _| is_inherited(name) || inherited.iter().any(|pattern| is_named(pattern, name)));
+    variables.insert("PATH".into(), search_path());
+    variables
+}
+
+/// The variables of this process that [`Account::read`] needs in the runner of another account.
+pub(crate) fn variables_for_other_account(inherited: &[String]) -> Variables {
+    let mut variables = inherited_variables(inherited);
+    variables.retain(|name, _| !matches!(name.as_str(), "HOME" | "USER" | "LOGNAME"));
+    variables.extend(std::env::var("TMPDIR").ok().map(|folder| ("TMPDIR".into(), folder)));
+    variables
 }
 
 /// Not from `getpwuid`, whose modules a static program cannot load, and which may wait for a network.

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use protocol::JobSpec;
+use serde::{Deserialize, Serialize};
 
 /// The GPUs of a node.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct GpuSettings {
     /// The node's own value of [`Self::VISIBLE_DEVICES`]. `None` allows all GPUs, and an empty text none.
     pub visible_devices: Option<String>,

@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use protocol::JobSpec;
+use serde::{Deserialize, Serialize};
 
 use self::bubblewrap::Bubblewrap;
 pub(crate) use self::paths::resolved;
@@ -28,7 +29,7 @@ use crate::os::search::find_program;
 use crate::plan::gpu_settings::GpuSettings;
 
 /// What isolated programs may use.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct IsolationSettings {
     /// Whether all programs are isolated, and not only those with an image.
     pub enabled: bool,

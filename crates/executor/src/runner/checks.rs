@@ -1,7 +1,10 @@
 //! Finds out whether the runner still lacks what has kept a program from starting.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use protocol::closed_folders::ClosedFolder;
+use serde::{Deserialize, Serialize};
 use system::free_space;
 
 use super::Runner;
@@ -14,12 +17,51 @@ use crate::os::shortage::DISK_SPACE;
 /// Free disk space below which a node starts no programs. It starts programs again when twice as much is free.
 pub const MIN_FREE_BYTES: u64 = 4 << 20;
 
+/// What was lacking.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Check {
+    /// Something that every program needs.
+    pub(crate) for_all: bool,
+    pub(crate) folders: BTreeSet<String>,
+    /// The folders of which the node had another copy, by their digests.
+    pub(crate) other_folders: BTreeMap<String, MeantFolder>,
+}
+
+/// What still is.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct CheckAnswer {
+    pub(crate) for_all: Option<String>,
+    pub(crate) folders: Vec<String>,
+    /// Those of them that the account may not enter.
+    pub(crate) closed: BTreeMap<String, ClosedFolder>,
+    pub(crate) other_folders: BTreeSet<String>,
+}
+
 impl Runner {
-    pub(crate) async fn has_folder(&self, path: String) -> bool {
+    pub(crate) async fn check_again(self: &Arc<Self>, check: Check) -> CheckAnswer {
+        let mut answer = CheckAnswer::default();
+        if check.for_all {
+            answer.for_all = self.try_to_start().await.err();
+        }
+        for folder in check.folders {
+            if !self.has_folder(folder.clone()).await {
+                answer.folders.push(folder);
+            }
+        }
+        answer.closed = self.closed_among(&answer.folders).await;
+        for (digest, meant) in check.other_folders {
+            if !self.has_very_folder(meant).await {
+                answer.other_folders.insert(digest);
+            }
+        }
+        answer
+    }
+
+    async fn has_folder(&self, path: String) -> bool {
         self.shares.watch(vec![path.clone()]).look(move || is_folder(&path)).await == Ok(true)
     }
 
-    pub(crate) async fn has_very_folder(&self, MeantFolder { path, id }: MeantFolder) -> bool {
+    async fn has_very_folder(&self, MeantFolder { path, id }: MeantFolder) -> bool {
         let watched = self.shares.watch(vec![path.clone()]);
         let node = self.settings.node_name.clone();
         let found = watched.look(move || FolderMatch::of(&path, &id, &node)).await;
@@ -27,7 +69,7 @@ impl Runner {
     }
 
     /// Checks the free disk space and the isolation, and starts a further supervisor. The error is what the node lacks.
-    pub(crate) async fn try_to_start(self: &Arc<Self>) -> Result<(), String> {
+    async fn try_to_start(self: &Arc<Self>) -> Result<(), String> {
         if free_space(&self.scratch.attempts).is_some_and(|space| space.free_bytes < 2 * MIN_FREE_BYTES) {
             return Err(DISK_SPACE.to_owned());
         }

@@ -7,6 +7,7 @@
 //! This module knows what is there and what is in use. `builds.rs` runs uv, and lets jobs wait for it.
 
 mod folders;
+mod lock;
 mod message;
 mod recipe;
 mod removal;
@@ -23,14 +24,16 @@ use protocol::JobSpec;
 use protocol::packages::Packages;
 
 pub(crate) use self::folders::{Draft, Environment};
+use self::lock::RunnersLock;
 pub(crate) use self::message::UvMessage;
 use self::recipe::Summaries;
 pub(crate) use self::recipe::{Key, Recipe};
-pub(crate) use self::uv::{BUILD_TIMEOUT, Uv};
+pub(crate) use self::uv::{BUILD_TIMEOUT, Uv, variables_for_runner};
 use crate::plan::Surroundings;
 use crate::plan::launcher::{ENVIRONMENT_INSIDE, resolved};
 use crate::plan::venv::Venv;
 use crate::runner::pool::SupervisorPool;
+use crate::runner::settings::ExecutorSettings;
 
 /// The name of the folder of environments in a node's data folder.
 pub const ENVIRONMENTS_FOLDER: &str = "environments";
@@ -67,6 +70,7 @@ pub struct Environments {
     owners: Mutex<BTreeMap<String, Owner>>,
     /// Held by the one removal that runs.
     removal: Mutex<()>,
+    runners: RunnersLock,
 }
 
 #[derive(Debug, Default)]
@@ -142,8 +146,11 @@ impl State {
 
 impl Environments {
     /// Reads what earlier runs of the node have built. Blocks.
-    pub(crate) fn open(settings: &EnvironmentSettings, supervisors: Arc<SupervisorPool>) -> Self {
-        let folder = resolved(&settings.folder);
+    pub(crate) fn open(settings: &ExecutorSettings, supervisors: Arc<SupervisorPool>) -> Self {
+        let folder = resolved(&settings.environments.folder);
+        let runners =
+            if settings.is_of_account { RunnersLock::join(&folder) } else { RunnersLock::NotShared };
+        let alone = runners.try_exclusive();
         let mut state = State::default();
         let mut owners = BTreeMap::new();
         for name in folders::owner_names(&folder) {
@@ -151,7 +158,9 @@ impl Environments {
             for environment in folders::read_environments(&owner) {
                 if !environment.is_complete() {
                     // After a power cut, files that this build has put into the cache may be empty.
-                    folders::discard(&folder, &owner.join(folders::CACHE));
+                    if alone.is_some() {
+                        folders::discard(&folder, &owner.join(folders::CACHE));
+                    }
                 } else if let Err(error) = folders::add_pip(&environment.venv(), &environment.marker.python) {
                     // Those of 0.6.0 lack it, and a new build could give their jobs other versions.
                     tracing::warn!(%error, folder = %environment.folder.display(), "cannot add pip to an environment");
@@ -161,14 +170,16 @@ impl Environments {
             }
             owners.insert(name, Owner::new(folders::modified(&owner)));
         }
+        drop(alone);
         Self {
             folder,
-            limit_bytes: settings.limit_bytes,
+            limit_bytes: settings.environments.limit_bytes,
             supervisors,
             summaries: Summaries::default(),
             state: Mutex::new(state),
             owners: Mutex::new(owners),
             removal: Mutex::default(),
+            runners,
         }
     }
 

@@ -5,7 +5,6 @@ use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering;
 
 use file_store::manifest::Unpacker;
 use file_store::{CancelFlag, FileStore, Tree, archive, metadata};
@@ -17,6 +16,7 @@ use super::Runner;
 use super::output_files::ExpectedFiles;
 use super::run_error::{NeededFile, NotStarted, RunError};
 use super::step_outputs::{self, MatchedInputs};
+use super::store::Store;
 use crate::os::shortage::{has_room, lacking};
 use crate::output::OutputCapture;
 use crate::plan::Inputs;
@@ -50,14 +50,13 @@ pub(crate) fn needs_preparation(job: &JobExtensions) -> bool {
 /// Fills a new folder with private copies of the inputs, and notes in `files` what it has.
 pub(super) async fn prepare(
     runner: &Runner,
+    store: Option<&Store>,
     job: &JobExtensions,
     inputs: &mut Inputs,
     files: &mut ExpectedFiles,
     capture: &OutputCapture,
 ) -> Result<PreparedFolder, RunError> {
-    let serial = runner.next_serial.fetch_add(1, Ordering::Relaxed);
-    let folder = PreparedFolder(runner.scratch.attempts.join(format!("inputs-{serial}")));
-    let store = runner.settings.files.as_ref();
+    let folder = runner.new_folder("inputs");
     let failed = |error: io::Error| match lacking(&error) {
         Some(what) => RunError::lacks(what),
         None => RunError::invalid(format!("its inputs cannot be written: {error}")),
@@ -129,7 +128,7 @@ fn results_bytes(job: &JobExtensions) -> u64 {
 
 /// Adds the results of other jobs.
 async fn add_results(
-    store: &FileStore,
+    store: &Store,
     work: &Path,
     job: &JobExtensions,
     manifest: &StoredFile,
@@ -153,7 +152,7 @@ async fn add_results(
 }
 
 async fn add_stored(
-    store: &FileStore,
+    store: &Store,
     folder: &PreparedFolder,
     job: &JobExtensions,
     capture: &OutputCapture,

@@ -1,6 +1,8 @@
 //! Adds the output files of a program to its result, after all its processes are gone. Small ones go into the result itself. Larger
 //! ones and folders go to the file store, and the attempt ends when enough nodes have them.
 
+pub(crate) mod lasting;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
@@ -10,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use file_store::archive::{self, Entry, EntryKind};
-use file_store::{CancelFlag, FileStore, PacedWriter, ResultFile, Tree, metadata};
+use file_store::{CancelFlag, PacedWriter, ResultFile, Tree, metadata};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use protocol::lasting_failure::over_limit;
 use protocol::limits::{RESULT_FILES_BYTES, STORED_FILES};
@@ -26,10 +28,10 @@ use crate::output::output_names::{self, unreadable};
 use crate::output::reads::{Reader, Reads};
 use crate::plan::PayloadKind;
 use crate::plan::warnings::{files_discarded, input_as_result};
-use crate::runner::lasting;
 use crate::runner::running::{CANCELLED, RunningAttempt, StopLevel};
 use crate::runner::shares::threads::on_own_thread;
 use crate::runner::step_outputs::MatchedInputs;
+use crate::runner::store::Store;
 use crate::runner::workdir::{WatchedWorkdir, copy_here, read_apart};
 
 /// The folder beside the program's one in which archives are made.
@@ -41,7 +43,7 @@ const CONCURRENCY: usize = 4;
 /// Pause before the room for an archive is looked at again.
 const ROOM_PAUSE: Duration = Duration::from_secs(1);
 /// How long a cancelled attempt keeps its slot to store what it has saved.
-const CANCELLED_PATIENCE: Duration = Duration::from_secs(600);
+pub(crate) const CANCELLED_PATIENCE: Duration = Duration::from_secs(600);
 /// What an entry takes in an archive beside its content, at most about.
 const ENTRY_BYTES: u64 = 2_048;
 
@@ -58,7 +60,7 @@ pub(crate) struct ExpectedFiles {
     pub(crate) workdir: Option<PathBuf>,
     /// `None` until all nodes know stored files.
     #[serde(skip)]
-    pub(crate) store: Option<FileStore>,
+    pub(crate) store: Option<Store>,
     /// Whether some of its stored files are [`lasting`].
     #[serde(skip)]
     pub(crate) is_chunk: bool,
@@ -92,7 +94,7 @@ impl ExpectedFiles {
         spec: &JobSpec,
         kind: PayloadKind,
         workdir: Option<PathBuf>,
-        store: Option<&FileStore>,
+        store: Option<&Store>,
     ) -> Self {
         Self {
             names: spec.extensions.outputs.clone(),
@@ -295,7 +297,7 @@ fn read(folder: &Tree, path: &Path, max_bytes: usize) -> io::Result<Option<Bytes
 
 /// Brings the outputs of one attempt to the store.
 struct ResultStore<'a> {
-    store: FileStore,
+    store: Store,
     folder: Tree,
     /// The folder is removed afterwards, so its files may be moved.
     is_own: bool,

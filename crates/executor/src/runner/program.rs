@@ -233,6 +233,7 @@ async fn read_while_running<T>(
     };
     if ended.is_some() {
         // All writers are gone, so the pipes hold the rest of the output.
+        capture.note_end_of_program();
         let _ = timeout(PIPE_TIMEOUT, reading).await;
     } else {
         // What has been read must reach the capture.
@@ -251,6 +252,7 @@ async fn read_pipe(
     let mut piece = Vec::with_capacity(FIRST_PIECE_BYTES);
     let mut handover = std::pin::pin!(running.handover());
     loop {
+        capture.wait_for_room().await;
         tokio::select! {
             biased;
             () = &mut handover => return,

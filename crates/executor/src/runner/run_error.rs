@@ -7,6 +7,7 @@ use protocol::closed_folders::ClosedFolder;
 use protocol::secret::SecretName;
 use protocol::workdir_id::WorkdirId;
 use protocol::{FailureReason, FileLack, FileSum, JobSpec, LossCause, Outcome, hung_folders};
+use serde::{Deserialize, Serialize};
 
 use super::program::HandedProgram;
 use super::shares::Unanswered;
@@ -18,8 +19,9 @@ pub(crate) const FREE_THREAD: &str = "a free thread";
 /// What a node lacks on which too many processes have survived KILL.
 pub(crate) const STUCK_ROOM: &str = "room for more processes that cannot be killed";
 
-/// Why a program could not be started, for reasons that are not the job's fault.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Why a program could not be started, for reasons that are not the job's fault. It is part of a [`Report`](super::process::messages::Report),
+/// so new variants go last.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum NotStarted {
     /// The node lacks something that every program needs.
     Lacks(String),
@@ -43,6 +45,10 @@ pub(crate) enum NotStarted {
     OwnHung(String),
     /// Something that the job needs does not answer, and no probe has found it.
     Slow,
+    /// The node lacks this to start a runner for the job's account.
+    Account(String),
+    /// The node can start no runner at all, and has reported that.
+    Starter,
 }
 
 impl NotStarted {
@@ -65,14 +71,14 @@ impl NotStarted {
 }
 
 /// The working directory of a job that is bound to it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MeantFolder {
     pub(crate) path: String,
     pub(crate) id: Arc<WorkdirId>,
 }
 
 /// A stored input that a node cannot get.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NeededFile {
     pub(crate) sum: FileSum,
     /// What cannot be fetched: the same file, or one that this manifest lists.
@@ -108,6 +114,11 @@ impl RunError {
     pub(super) fn lacks(what: impl Into<String>) -> Self {
         Self::NotStarted(NotStarted::Lacks(what.into()))
     }
+}
+
+/// The outcome of an attempt whose code has panicked.
+pub(crate) fn panicked() -> Outcome {
+    Outcome::failure(FailureReason::Exit, "the attempt's task did not end: it has panicked".to_owned())
 }
 
 /// Returns what a node lacks that could not start a supervisor. This is always the node's fault.

@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use serde::{Deserialize, Serialize};
+
+use crate::os::starter::Member;
 use crate::plan::gpu_settings::GpuSettings;
 use crate::plan::launcher::IsolationSettings;
 use crate::runner::environments::EnvironmentSettings;
@@ -12,7 +15,7 @@ use crate::supervisor::docker::setup::DockerSettings;
 pub(crate) const SCRIPTS: [(&str, &str); 2] = [("sh", "sh"), (crate::plan::payload::PYTHON, "python3")];
 
 /// A job class that is served by running a program.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgramClass {
     /// Program and arguments. Empty for `sh` and `python`, where the job's payload is the program.
     pub command: Vec<String>,
@@ -22,6 +25,17 @@ pub struct ProgramClass {
     pub timeout_ms: Option<u64>,
     /// Memory limit.
     pub memory_bytes: Option<u64>,
+}
+
+/// How programs come to run under the accounts of their submitters.
+#[derive(Clone, Debug)]
+pub struct AccountSettings {
+    /// The Unix group whose members may run jobs.
+    pub group: String,
+    /// The socket of the [starter](crate::starter).
+    pub starter: PathBuf,
+    /// [`Member::named`].
+    pub find_member: fn(&str, &str) -> Result<Member, String>,
 }
 
 /// Settings of an executor.
@@ -56,11 +70,15 @@ pub struct ExecutorSettings {
     pub files: Option<file_store::FileStore>,
     /// The node is ephemeral: its programs may get the signal that ends it.
     pub is_ephemeral: bool,
+    /// Without it, programs run under the node's account.
+    pub accounts: Option<AccountSettings>,
+    /// These are the settings of the runner of an account, and not of a node.
+    pub is_of_account: bool,
 }
 
 impl ExecutorSettings {
     /// The settings of a class, which are empty if the node has none.
-    pub(super) fn class(&self, name: &str) -> &ProgramClass {
+    pub(crate) fn class(&self, name: &str) -> &ProgramClass {
         static EMPTY: ProgramClass =
             ProgramClass { command: Vec::new(), env: BTreeMap::new(), timeout_ms: None, memory_bytes: None };
         self.classes.get(name).unwrap_or(&EMPTY)

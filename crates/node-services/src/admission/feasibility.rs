@@ -24,18 +24,24 @@ pub fn kind(spec: &JobSpec) -> impl Ord {
     (&spec.class, &spec.requires, spec.cpu_milli, spec.memory_bytes, more, protection, names)
 }
 
+/// Nodes with accounts report what they lack for each of those.
+fn kind_with_account<'a>(client: &NodeClient, spec: &'a JobSpec) -> impl Ord + use<'a> {
+    (kind(spec), client.node.settings.accounts_group.as_ref().map(|_| spec.account()))
+}
+
 /// Returns why no present node could ever run this job. `None` if one could, or if the nodes are unknown.
 pub async fn of_one(client: &NodeClient, spec: &JobSpec) -> Option<Warning> {
     let nodes = known_nodes(client, &[spec]).await?;
     let last = || nodes.last.lock();
     if let Some((known, warning)) = &*last()
-        && kind(known) == kind(spec)
+        && kind_with_account(client, known) == kind_with_account(client, spec)
     {
         return warning.clone();
     }
     let warning = warn(client, &nodes, spec);
     let checked = JobSpec {
         requires: spec.requires.clone(),
+        submitter: spec.submitter.clone(),
         cpu_milli: spec.cpu_milli,
         memory_bytes: spec.memory_bytes,
         extensions: JobExtensions {
@@ -65,7 +71,7 @@ pub async fn of_batch(client: &NodeClient, specs: &[Arc<JobSpec>]) -> Option<War
     let mut known = BTreeMap::new();
     let mut warned = Vec::new();
     for (position, spec) in specs.iter().enumerate() {
-        let kind = kind(spec);
+        let kind = kind_with_account(client, spec);
         if known.len() >= KINDS && !known.contains_key(&kind) {
             continue;
         }

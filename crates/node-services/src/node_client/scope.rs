@@ -2,6 +2,7 @@
 //! those of others as if they did not exist.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use http_service::Caller;
 use master::Ledger;
@@ -55,8 +56,17 @@ impl NodeClient {
         }
     }
 
+    /// Whether only nodes with accounts will run this job, and under one that its submitter has alone. Other classes may go to attached
+    /// workers, and an older leader gives programs to any node.
+    fn runs_under_account(&self, job: &JobSpec) -> bool {
+        let settings = &self.node.settings;
+        let is_program =
+            matches!(job.class.as_str(), "sh" | "python") || settings.classes.contains_key(&job.class);
+        self.node.handle.has_accounts.load(Ordering::Relaxed) && is_program && job.account() == job.submitter
+    }
+
     /// Gives new jobs what their submitter cannot choose. The programs of the role `own` are isolated, whoever submits them, and so
-    /// are those that get the secrets of a name. What that role submits itself has its own limit keys.
+    /// are those that get the secrets of a name, unless they run under their submitter's account. What that role submits itself has its own limit keys.
     pub fn confine(&self, jobs: &mut [Arc<JobSpec>]) {
         let security = &self.node.settings.security;
         if security.tokens.is_none() {
@@ -71,7 +81,9 @@ impl NodeClient {
             if let Some(limits) = &mut job.extensions.limits {
                 limits.key = self.prefixed(&limits.key);
             }
-            job.isolate();
+            if !self.runs_under_account(job) {
+                job.isolate();
+            }
         }
     }
 }

@@ -151,6 +151,9 @@ pub(crate) fn offer(settings: &Settings) -> Offer {
         pools: BTreeMap::new(),
     };
     offer.set_protection(settings.isolation.enabled, settings.isolation.find_images().into_keys().collect());
+    if let Some(group) = &settings.accounts_group {
+        offer.set_accounts_group(group.clone());
+    }
     offer.set_name(settings.name.clone());
     offer.set_shared_settings(&settings.shared_words());
     offer.set_machine(system::machine::host_name(), system::machine::identity());
@@ -178,6 +181,12 @@ pub(crate) fn executor_settings(settings: &Settings) -> ExecutorSettings {
         docker: None,
         files: None,
         is_ephemeral: settings.ephemeral,
+        accounts: settings.accounts_group.clone().map(|group| executor::AccountSettings {
+            group,
+            starter: crate::settings::STARTER_SOCKET.into(),
+            find_member: executor::starter::Member::named,
+        }),
+        is_of_account: false,
     }
 }
 
@@ -211,20 +220,25 @@ pub(crate) fn open_executor(
         },
     )
     .inspect(|executor| *context.handle.environments.lock() = Some(executor.environments()))
+    .inspect(|executor| *context.handle.runners.lock() = Some(executor.runners()))
     .inspect(Executor::watch_uv)
     .map_err(|cause| NodeError::Executor { folder, cause })
 }
 
 /// Measures the load on its own thread until this run is over. Also reports a disk error if the data folder disappears.
 /// Returns the switch that says whether the node is an idle worker.
-pub(crate) fn watch_load(senders: &EventSenders, settings: &Settings) -> Result<Arc<AtomicBool>, NodeError> {
+pub(crate) fn watch_load(
+    senders: &EventSenders,
+    settings: &Settings,
+    executor: &Executor,
+) -> Result<Arc<AtomicBool>, NodeError> {
     let switch = Arc::<AtomicBool>::default();
     let is_idle = Arc::clone(&switch);
     let (load, disk, data) = (senders.load.clone(), senders.disk.clone(), settings.data.clone());
-    let allocation = settings.allocation;
+    let (allocation, runners) = (settings.allocation, executor.runners());
     let opened = folder_id(&data);
     let measure = move || {
-        let mut meter = LoadMeter::new(Path::new("/"), &data).within(allocation);
+        let mut meter = LoadMeter::new(Path::new("/"), &data).within(allocation).with_runners(runners);
         while load.send(meter.load()).is_ok() {
             // Writes to open files succeed even after the folder is deleted, so only this check notices it.
             if folder_id(&data) != opened && disk.borrow().failed.is_none() {

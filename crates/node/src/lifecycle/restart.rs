@@ -172,7 +172,7 @@ async fn check_program(context: &NodeContext, level: u16) -> Result<NextProgram,
     Ok(NextProgram { path: path.into(), version: plan.version })
 }
 
-async fn view(context: &NodeContext) -> Option<NodeView> {
+pub(crate) async fn view(context: &NodeContext) -> Option<NodeView> {
     let (reply, view) = oneshot::channel();
     let ask = async {
         context.handle.requests.send(NodeRequest::View { linearizable: false, reply }).await.ok()?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use http_service::Role;
 use protocol::LostAfter;
 use protocol::shared_settings::OTHER_KEYS;
 use sha2::{Digest as _, Sha256};
@@ -43,6 +44,8 @@ impl Settings {
             checksum(webhooks.allow.entries()),
             checksum(webhooks.secrets.iter().map(|secret| secret.reveal().to_string()).collect()),
             checksum(webhooks.pages.iter().cloned().collect()),
+            self.accounts_group.as_deref().unwrap_or(UNSET).to_string(),
+            self.security.members_role.map_or(UNSET, Role::word).to_string(),
         ]
     }
 }

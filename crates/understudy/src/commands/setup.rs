@@ -3,6 +3,7 @@
 //! `init` and `join` write ordinary files, and then execute `master` or `worker` with them, or have systemd do so. So no command line of
 //! a running node has the invitation.
 
+mod accounts;
 pub(crate) mod first_start;
 pub(crate) mod founding;
 mod gpu_count;

@@ -168,6 +168,7 @@ pub(super) fn headers(
         }
         if protocol::shared_settings::HEADERS.contains(&name.as_str())
             || protocol::placement_hints::HEADERS.contains(&name.as_str())
+            || protocol::accounts::is_header(&name)
             || name == protocol::hung_folders::HEADER
             || name == node::settings::ResourceUse::HEADER
             || name == protocol::closed_folders::HEADER

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 
 use clap::Arg;
 use executor::{GpuSettings, ProgramClass};
-use http_service::{Authorities, Reloaded, TokenList};
+use http_service::{Authorities, Reloaded, Role, TokenList};
 use node::pubsub::{SharedKinds, share_all};
 use node::settings::{AnswerTimeouts, Policy, RunsJobs, Secret, Times};
 use node::webhooks::AllowList;
@@ -29,7 +29,7 @@ use super::quotas::QuotaTable;
 use super::row::{ACCESS, CLUSTER, HIDDEN, JOBS, LOGS, NODE, PORTS, WEBHOOKS};
 use super::row::{FlagValue as _, Given, Setting, flag, list, rows, setting};
 use super::types::{Amount, ClassTable, OneOrMany, Shown, TimeoutSetting};
-use super::webhooks;
+use super::{accounts, webhooks};
 
 const HOUR_MS: u64 = 3_600_000;
 pub(super) const LOGGER_URL: &str = "LOGGER_URL";
@@ -175,6 +175,14 @@ rows! {
     /// Environment variables to pass on to jobs, such as HOME,CONDA_*
     INHERIT_ENV: Vec<String> = setting("worker.inherit_env").flag(JOBS, "inherit-env", "NAME,…").place(4)
         .default(Vec::new()).check(check::variable_names);
+    /// Unix group whose members run jobs under their own accounts, without an invitation
+    ///
+    /// It needs tokens, and a service from `init` or `join`. An admin can then act as every member.
+    ACCOUNTS: Option<String> = setting("worker.accounts").flag(JOBS, "accounts", "GROUP").place(5)
+        .check_if_set(accounts::group);
+    /// Role of the members who have no other: submit, or own to see only their own jobs [default: submit]
+    ACCOUNTS_ROLE: Option<Role> = setting("worker.accounts_role").flag(JOBS, "accounts-role", "ROLE").place(5)
+        .check_if_set(accounts::role);
     /// Resource that jobs can reserve, such as gpu=2 (repeatable)
     ///
     /// In the file: `{ gpu = 2 }`. Amounts have up to three decimals.

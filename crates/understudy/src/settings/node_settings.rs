@@ -130,11 +130,10 @@ fn build(flags: &NodeFlags, values: &Values, role: Role, is_set_up: bool) -> Res
     let (listen_host, http_port) = values.get(&row::LISTEN)?;
     let guess = guess(values, &listen_host)?;
     let advertise = advertised(values, &listen_host, guess.as_ref())?;
-    let voters = values.get(&row::VOTERS)?;
-    let heartbeat_ms = values.get(&row::HEARTBEAT_MS)?;
+    let (voters, heartbeat_ms) = (values.get(&row::VOTERS)?, values.get(&row::HEARTBEAT_MS)?);
     let election_ms = election_ms(values, heartbeat_ms)?;
     let (hosts, join) = ([advertise.clone(), values.get(&row::NAME)?], values.get(&row::JOIN)?);
-    check_exposure(check_ephemeral(Settings {
+    let settings = Settings {
         security: super::services::security(values, hosts, !join.is_empty())?,
         shared_toml: super::written::shared(values)?.to_toml(),
         replace_after_ms: replace_after(values, election_ms)?,
@@ -174,6 +173,7 @@ fn build(flags: &NodeFlags, values: &Values, role: Role, is_set_up: bool) -> Res
         gpus: super::gpus::build(values)?,
         allow: values.get(&row::ALLOW)?,
         inherit_env: values.get(&row::INHERIT_ENV)?,
+        accounts_group: None,
         packages_disk_bytes: values.get(&row::PACKAGES_DISK)?,
         isolation: super::isolation::build(values)?,
         classes: values.get(&row::CLASSES)?,
@@ -195,7 +195,8 @@ fn build(flags: &NodeFlags, values: &Values, role: Role, is_set_up: bool) -> Res
         ended_jobs: values.get(&row::ENDED_JOBS)?,
         snapshot_bytes: values.get(&row::SNAPSHOT_BYTES)?,
         hold_dispatch: values.get(&row::HOLD_DISPATCH)?,
-    })?)
+    };
+    check_exposure(check_ephemeral(super::accounts::add_to(settings, values)?)?)
 }
 
 fn webhooks(values: &Values) -> Result<WebhookSettings, Failure> {

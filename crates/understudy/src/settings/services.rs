@@ -210,7 +210,15 @@ pub(super) fn security(
     };
     let (tokens, authorities) = (values.get(&TOKEN)?, values.get(&TLS_CA)?.unwrap_or_default());
     let (people, is_tls_optional) = (People::default(), values.get(&TLS_OPTIONAL)?);
-    Ok(HttpSecurity { tokens, people, certificate, renewal, is_tls_optional, authorities })
+    Ok(HttpSecurity {
+        tokens,
+        people,
+        members_role: None,
+        certificate,
+        renewal,
+        is_tls_optional,
+        authorities,
+    })
 }
 
 fn renewal(values: &Values, hosts: [String; 2], has_signers: bool) -> Result<Option<Arc<Renewal>>, Failure> {

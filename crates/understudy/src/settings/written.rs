@@ -14,7 +14,7 @@ use super::values::{Values, text_of};
 pub(crate) const HEADER: &str =
     "# Settings of this machine's node. After a change: understudy restart NODE\n";
 /// Beginnings of the keys whose value should be the same on all nodes.
-const SHARED: [&str; 13] = [
+const SHARED: [&str; 14] = [
     "cluster.voters",
     "cluster.replicas",
     "cluster.replace_after",
@@ -28,6 +28,7 @@ const SHARED: [&str; 13] = [
     "retention.",
     "webhooks.allow",
     "webhooks.pages",
+    "worker.accounts",
 ];
 /// Keys with paths. A node that is started later has another working folder.
 const PATHS: [&str; 6] = [

@@ -151,10 +151,11 @@ const SECTIONS: &[(&str, &[Limit])] = &[
         Limit("Images of a node", "crates/executor/src/plan/launcher/images.rs", "MAX_IMAGES", ""),
         Limit("Paths in `isolation.read` or `isolation.write`", "crates/executor/src/plan/launcher/paths.rs", "MAX_PATHS", ""),
         Limit("Time after which a folder counts as [hung](../jobs.md#if-a-network-share-hangs)", "crates/executor/src/runner/shares/probe.rs", "PROBE_TIMEOUT", "Its jobs go to other nodes"),
-        Limit("Time for which an `at_most_once` job waits for a hung folder", "crates/executor/src/executor.rs", "HUNG_TIMEOUT", "It fails"),
+        Limit("Time for which an `at_most_once` job waits for a hung folder, or for its account", "crates/executor/src/executor.rs", "HUNG_TIMEOUT", "It fails"),
         Limit("Threads of a node that wait for the folders of jobs", "crates/executor/src/runner/shares/threads.rs", "MAX_THREADS", "The node takes no jobs until one is free"),
         Limit("Processes of ended jobs that a node cannot kill", "crates/executor/src/os/stuck.rs", "MAX_STUCK", "The node takes no jobs until one has ended"),
         Limit("Time for which a node tries to end a job's [containers](../guarantees.md#containers-that-outlive-their-job)", "crates/executor/src/supervisor/docker/leftovers.rs", "RETRY_TIMEOUT", "It logs a warning"),
+        Limit("Accounts for which a node remembers what they lack", "crates/executor/src/executor/lacks.rs", "MAX_ACCOUNTS", "A job of the oldest one is tried there again"),
         Limit("Backups that a node makes at once", API, "BACKUPS", ""),
     ]),
     ("Log lines", &[

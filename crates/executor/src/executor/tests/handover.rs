@@ -4,15 +4,25 @@ use super::*;
 
 /// Hands everything over. `meanwhile` runs while no executor watches the programs.
 pub(super) fn restarted(fixture: Fixture, meanwhile: impl FnOnce()) -> Fixture {
+    let settings = settings(&fixture.executor.shared.settings.scratch, BTreeMap::new());
+    restarted_with(fixture, settings, meanwhile)
+}
+
+pub(super) fn restarted_with(
+    fixture: Fixture,
+    settings: ExecutorSettings,
+    meanwhile: impl FnOnce(),
+) -> Fixture {
     let handover = eventually(|| fixture.runtime.block_on(fixture.executor.hand_over()));
-    let bytes = postcard::to_allocvec(&handover).unwrap();
+    let bytes = postcard::to_allocvec(&(&handover, &handover.remote)).unwrap();
     // Its files stay open, as they do when another program is executed.
     std::mem::forget(handover);
-    let scratch = fixture.scratch.clone();
     assert!(fixture.outcomes.try_recv().is_err(), "an attempt has ended before the handover");
     drop(fixture);
     meanwhile();
-    Fixture::adopting(&scratch, BTreeMap::new(), Some(postcard::from_bytes(&bytes).unwrap()))
+    let (mut handover, remote): (crate::ExecutorHandover, _) = postcard::from_bytes(&bytes).unwrap();
+    handover.remote = remote;
+    Fixture::with_settings(settings, Some(handover))
 }
 
 /// A command that waits until the file exists.

@@ -54,6 +54,7 @@ impl Environments {
     fn remove_now(&self, extent: Extent) -> usize {
         let _removal = self.removal.lock();
         self.save_uses();
+        let Some(_alone) = self.runners.try_exclusive() else { return 0 };
         self.measure_owners();
         let mut removed = 0;
         loop {

@@ -12,7 +12,7 @@ use super::folders::{Draft, PYTHONS_INSIDE};
 use super::message::{PASSWORD_ENDS, passwords};
 use super::recipe::{Recipe, expanded, is_reserved};
 use crate::plan::launcher::{ENVIRONMENT_INSIDE, Sandbox, resolved};
-use crate::plan::{CommandLine, Inputs, Limits, StartPlan, Variables};
+use crate::plan::{CommandLine, Inputs, Limits, StartPlan, Variables, own_variables};
 use crate::runner::Runner;
 
 /// Longest time for the build of an environment.
@@ -194,14 +194,8 @@ fn set(env: &mut Variables, name: &str, value: &str) {
 
 /// Adds the node's certificates and its settings of uv to what every program gets.
 fn variables_of_node(mut env: Variables, sandbox: Option<&Sandbox>) -> Variables {
-    for (name, value) in std::env::vars_os() {
-        if let (Some(name), Some(value)) = (name.to_str(), value.to_str())
-            && (name.starts_with("UV_") || CERTIFICATES.contains(&name))
-            && !env.contains_key(name)
-            && let Some(value) = for_build(name, value, sandbox.is_some())
-        {
-            env.insert(name.to_owned(), value);
-        }
+    for (name, value) in variables_for_uv(sandbox.is_some()) {
+        env.entry(name).or_insert(value);
     }
     if !env.contains_key("UV_NO_CONFIG") && Path::new(SYSTEM_CONFIG).is_file() {
         env.entry(CONFIG_VARIABLE.to_owned()).or_insert_with(|| SYSTEM_CONFIG.to_owned());
@@ -213,6 +207,23 @@ fn variables_of_node(mut env: Variables, sandbox: Option<&Sandbox>) -> Variables
         name => !is_reserved(name),
     });
     env
+}
+
+fn variables_for_uv(is_isolated: bool) -> Variables {
+    let mut env = Variables::new();
+    for (name, value) in own_variables() {
+        if (name.starts_with("UV_") || CERTIFICATES.contains(&name.as_str()))
+            && let Some(value) = for_build(&name, &value, is_isolated)
+        {
+            env.insert(name, value);
+        }
+    }
+    env
+}
+
+/// The node's variables for uv that the runner of an account gets: those of an isolated build.
+pub(crate) fn variables_for_runner() -> Variables {
+    variables_for_uv(true)
 }
 
 /// An isolated build runs code of its submitter, so it gets the node's logins only by `inherit_env`, as jobs do. An index keeps its

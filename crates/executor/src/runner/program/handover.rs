@@ -81,7 +81,7 @@ impl Runner {
             supervisor: Supervisor::new(handed.socket.take()?, handed.supervisor, None)?,
             pipes: OutputPipes { stdout: receiver(handed.stdout)?, stderr: receiver(handed.stderr)? },
             times: handed.times,
-            files: ExpectedFiles { store: self.settings.files.clone(), is_chunk, ..handed.files },
+            files: ExpectedFiles { store: self.own_store(), is_chunk, ..handed.files },
             held: Held {
                 environments: packages.flat_map(|packages| self.environments.find_all(packages)).collect(),
                 prepared: handed.prepared.map(PreparedFolder),

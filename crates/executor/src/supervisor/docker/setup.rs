@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use nix::unistd::{AccessFlags, access};
 use protocol::{AttemptRef, ClusterId};
+use serde::{Deserialize, Serialize};
 use system::processes::PROC;
 
 use super::leftovers::{RECORDS_FOLDER, RetryThread};
@@ -15,7 +16,7 @@ use crate::os::search::{find_program_in, search_path};
 use crate::plan::docker::DockerJob;
 
 /// Settings of a node that has Docker.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DockerSettings {
     /// The real `docker`.
     pub(crate) program: PathBuf,

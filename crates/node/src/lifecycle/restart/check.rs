@@ -32,6 +32,9 @@ pub struct StartPlan {
     level: u16,
     /// Absent before 0.7.0.
     pub(super) version: Option<String>,
+    /// Whether it has the setting `worker.accounts`.
+    #[serde(default)]
+    has_accounts: bool,
     name: String,
     data: PathBuf,
     /// Made with its cluster key.
@@ -49,9 +52,10 @@ impl StartPlan {
         crate::run::refuse_exposed(settings)?;
         let is_required = settings.recodex.as_ref().is_some_and(|recodex| recodex.is_required);
         Ok(Self {
-            records: vec![record::VERSION],
+            records: vec![record::VERSION, record::WITH_ACCOUNTS],
             level: protocol::LEVEL,
             version: Some(env!("CARGO_PKG_VERSION").into()),
+            has_accounts: settings.accounts_group.is_some(),
             name: settings.name.clone(),
             data: settings.data.clone(),
             key_proof: settings.cluster_key.as_ref().and_then(|key| key.sign(SIGNED)),
@@ -85,6 +89,9 @@ impl StartPlan {
         if self.level < level || !self.records.contains(&record::VERSION) {
             return Err("the installed program cannot take running jobs over from this version".into());
         }
+        if self.has_accounts && level < protocol::accounts::LEVEL && now.accounts_group.is_none() {
+            return Err(format!("worker.accounts: {}", protocol::accounts::TOO_EARLY));
+        }
         let has_same_key = match (&now.cluster_key, &self.key_proof) {
             (Some(key), Some(proof)) => key.verify(SIGNED, proof),
             (key, proof) => key.is_none() && proof.is_none(),
@@ -94,6 +101,8 @@ impl StartPlan {
             ("node.name", self.name == now.name),
             ("node.data", real(&self.data) == real(&now.data)),
             ("the cluster key", has_same_key),
+            // The login socket would stay, and clients wait for it.
+            ("worker.accounts", self.has_accounts || now.accounts_group.is_none()),
         ];
         if let Some((what, _)) = kept.iter().find(|(_, is_kept)| !is_kept) {
             return Err(format!("{what} has changed; for that, stop the node and start it again"));

@@ -16,6 +16,8 @@ use serde::{Deserialize, Serialize};
 
 /// The version that this program writes and reads.
 pub(super) const VERSION: u32 = 1;
+/// The same, followed by the attempts in the runners of accounts. Written only if there are any, which needs level 6.
+pub(super) const WITH_ACCOUNTS: u32 = 2;
 /// Name of the file in memory.
 const NAME: &str = "understudy-handover";
 
@@ -57,10 +59,17 @@ impl HandoverRecord {
 
     fn write(&self) -> io::Result<Descriptor> {
         let mut file = system::memory_file(NAME)?;
-        file.write_all(&postcard::to_allocvec(&(VERSION, self)).map_err(io::Error::other)?)?;
+        file.write_all(&self.encode().map_err(io::Error::other)?)?;
         file.rewind()?;
         let file = Descriptor::new(file);
         file.keep_open().map(|()| file)
+    }
+
+    fn encode(&self) -> postcard::Result<Vec<u8>> {
+        match &self.work.executor.remote[..] {
+            [] => postcard::to_allocvec(&(VERSION, self)),
+            remote => postcard::to_allocvec(&(WITH_ACCOUNTS, self, remote)),
+        }
     }
 
     /// The number of the inherited file, until it is read.
@@ -86,6 +95,11 @@ impl HandoverRecord {
     fn decode(bytes: &[u8]) -> io::Result<Self> {
         match postcard::take_from_bytes(bytes).map_err(io::Error::other)? {
             (VERSION, record) => postcard::from_bytes(record).map_err(io::Error::other),
+            (WITH_ACCOUNTS, rest) => {
+                let (mut record, remote): (Self, _) = postcard::from_bytes(rest).map_err(io::Error::other)?;
+                record.work.executor.remote = remote;
+                Ok(record)
+            }
             (other, _) => {
                 Err(io::Error::other(format!("the handover record has the unknown version {other}")))
             }
@@ -106,8 +120,28 @@ mod tests {
         let attempts: std::collections::BTreeSet<_> = record.work.executor.attempts().collect();
         assert_eq!((attempts.len(), attempts), (3, record.work.core.running().collect()));
         assert_eq!(postcard::to_allocvec(&(VERSION, record)).unwrap(), RECORD_1);
-        let error = HandoverRecord::decode(&[&[2], &RECORD_1[1..]].concat()).unwrap_err();
-        assert!(error.to_string().contains("version 2"), "{error}");
+        let error = HandoverRecord::decode(&[&[3], &RECORD_1[1..]].concat()).unwrap_err();
+        assert!(error.to_string().contains("version 3"), "{error}");
+    }
+
+    #[test]
+    fn a_record_of_version_2_has_the_attempts_of_accounts_behind_one_of_version_1() {
+        // One attempt, anna, the starter's pid, two descriptors, two bytes received, one result of 5 bytes, GPU 1.
+        let attempt = protocol::codec::encode(&protocol::AttemptRef { job: protocol::JobId(7), attempt: 1 });
+        let remote = [
+            &[1],
+            &attempt[..],
+            b"\x04anna\x12\xd0\x0f\xd2\x0f\x02ab\x01",
+            &[9; 32],
+            b"\x05\x01\x03gpu\x01\x01\x64",
+        ];
+        let bytes = [&[2], &RECORD_1[1..], &remote.concat()].concat();
+        let record = HandoverRecord::decode(&bytes).unwrap();
+        let shown = format!("{:?}", record.work.executor.remote);
+        for part in ["account: \"anna\", starter_pid: 9", "number: 1001", "[97, 98]", "{\"gpu\": {1: 100}}"] {
+            assert!(shown.contains(part), "{part} is not in {shown}");
+        }
+        assert_eq!(record.encode().unwrap(), bytes);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use nix::unistd::{User, geteuid};
 use node::settings::{GpuSettings, Settings};
 use system::network::{interfaces, resolve};
 
-use super::{machine, service};
+use super::{accounts, machine, service};
 use crate::settings::NodeFlags;
 
 /// Time limit for a service to be ready.
@@ -122,19 +122,7 @@ pub(super) async fn tell(
     if let Some(milli) = settings.resources.get(GpuSettings::RESOURCE) {
         let _ = writeln!(text, "  GPUs:     {}", text::text_of_milli(*milli));
     }
-    if !settings.allow.is_empty() && settings.isolation.enabled {
-        text.push_str(
-            "Token holders may run scripts on this machine, isolated from the node and from each other.\n",
-        );
-    } else if !settings.allow.is_empty() {
-        let own =
-            User::from_uid(geteuid()).ok().flatten().map_or_else(|| geteuid().to_string(), |user| user.name);
-        let user = service_user.unwrap_or(&own);
-        let _ = writeln!(
-            text,
-            "Token holders may run scripts on this machine, with all rights of the user {user}."
-        );
-    }
+    text.push_str(&who_may_run(settings, service_user));
     if set_up == SetUp::Founded {
         forget_former_nodes(&client, &settings.name).await?;
         let invitation =
@@ -146,7 +134,7 @@ pub(super) async fn tell(
             "\nTo add a machine, run this there before {until}. Three survive the loss of one.\n  {sudo}{line}{flag}"
         );
         text.push_str(&other_addresses(settings));
-        if service_user.is_some() {
+        if service_user.is_some() && settings.accounts_group.is_none() {
             let _ = writeln!(
                 text,
                 "If the machines share folders over NFS, make the account there first, also before installing the package.\n\
@@ -154,7 +142,13 @@ pub(super) async fn tell(
                 service::account_command()?
             );
         }
-        let _ = writeln!(text, "To add a person, run this here:\n  {sudo}understudy invite --user NAME");
+        let person = match &settings.accounts_group {
+            Some(group) => {
+                format!("To add a person, add their account to the group {group}. For their laptop")
+            }
+            None => "To add a person".into(),
+        };
+        let _ = writeln!(text, "{person}, run this here:\n  {sudo}understudy invite --user NAME");
         let _ = writeln!(text, "To hear of problems by chat or mail, see: understudy alert set --help");
     }
     if set_up == SetUp::Temporary {
@@ -165,6 +159,23 @@ pub(super) async fn tell(
             writeln!(text, "\nThe node runs until Ctrl-C. To start it again, also after a reboot: {again}");
     }
     output::line(&text).map(|()| Exit::Ok)
+}
+
+/// Whose scripts run on this machine, and with which rights. Empty if none do.
+fn who_may_run(settings: &Settings, service_user: Option<&str>) -> String {
+    if let Some(group) = &settings.accounts_group {
+        return accounts::summary(settings, group);
+    }
+    if settings.allow.is_empty() {
+        return String::new();
+    }
+    if settings.isolation.enabled {
+        return "Token holders may run scripts on this machine, isolated from the node and from each other.\n".into();
+    }
+    let own =
+        User::from_uid(geteuid()).ok().flatten().map_or_else(|| geteuid().to_string(), |user| user.name);
+    let user = service_user.unwrap_or(&own);
+    format!("Token holders may run scripts on this machine, with all rights of the user {user}.\n")
 }
 
 /// A client of this machine's node, with the admin token.

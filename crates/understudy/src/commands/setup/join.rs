@@ -8,7 +8,7 @@ use client_cli::exit::{Failure, Outcome};
 use client_cli::people::typed::{parse_address, parse_invitation};
 use futures_util::future::join_all;
 use http_service::invitation::{Admission, Applicant, Application, InvitationCode, InvitationKind, NewNode};
-use http_service::{Authority, safe};
+use http_service::{ApiClient, Authorities, Authority, safe};
 use node::own_address::Guess;
 use system::network::{host_of, main_address, source_towards};
 use tokio::io::AsyncWriteExt as _;
@@ -16,9 +16,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::first_start::SetUp;
-use super::machine;
 use super::node_files::{NodeFiles, PEER_PORTS, Secrets, SetupFlags, Typed};
 use super::reach::{OwnPorts, Probe};
+use super::{accounts, machine};
 use crate::settings::host_name;
 
 /// A replica that has just failed counts as alive for some seconds, so one that cannot be reached is an error only after this time.
@@ -84,6 +84,12 @@ pub(crate) fn run(flags: &JoinFlags) -> Outcome {
         client_cli::block_on(apply(&address, &code, applicant, listeners))?;
     let admitted = admitted
         .ok_or_else(|| Failure::error(format!("{address} has not admitted this machine as a node")))?;
+    if node.settings.get(accounts::GROUP_KEY).is_some() {
+        let authorities = Authorities::of_pem(&authority).map_err(Failure::error)?;
+        let servers = replicas.iter().map(|replica| format!("https://{}", replica.http)).collect();
+        let bearer = format!("Bearer {}", admitted.token).try_into().ok();
+        accounts::check_level(&ApiClient::trusting(servers, &authorities, None)?.with_authorization(bearer))?;
+    }
     if node.given_host().is_none() {
         node.guess = own_address.and_then(|own| Guess::new(&admitted.host, own));
     }

@@ -45,7 +45,7 @@ pub(super) fn restart(settings: &Settings, how: &str) -> Outcome {
     };
     if let Err(Failure { message, .. }) = client_cli::block_on(ask) {
         return Err(Failure::error(format!(
-            "the address is saved, but the node was not restarted: {message}; stop it and start it again"
+            "the change is saved, but the node was not restarted: {message}; stop it and start it again"
         )));
     }
     output::line(&format!("{} restarts {how}.", settings.name))?;

@@ -23,7 +23,7 @@ use system::folders::{keep_private, write_private};
 pub(super) use self::again::Typed;
 use super::first_start::SetUp;
 use super::machine::{self, role_of};
-use super::{founding, gpu_count, service};
+use super::{accounts, founding, gpu_count, service};
 use crate::settings::{self, HEADER, NodeFlags, Role, SET_UP_FLAG, SettingsFile, host_and_port, host_name};
 
 /// The ports beside HTTP, with their defaults. Other nodes need the first three.
@@ -304,6 +304,10 @@ impl NodeFiles {
 
     /// Writes secrets and settings, checks them, and starts the node.
     pub(super) fn finish(mut self, secrets: &Secrets, set_up: SetUp) -> Outcome {
+        if let Some(group) = self.settings.text(accounts::GROUP_KEY).filter(|_| self.is_service) {
+            settings::check_accounts(group, None)?;
+            service::accounts::check(group)?;
+        }
         if let Some(advice) = machine::advice_after_rename(&self.folder) {
             output::print_notice(&format!("note: setting up a new node; {advice}"));
         }

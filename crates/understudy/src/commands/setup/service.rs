@@ -1,5 +1,6 @@
 //! `--service`: runs the node under systemd, with the unit, the user and the folders of the Debian package.
 
+pub(super) mod accounts;
 mod files;
 
 use std::fs;
@@ -21,7 +22,7 @@ pub(super) const DATA: &str = "/var/lib/understudy";
 const USER: &str = "understudy";
 /// The options of `useradd` for it. A system account gets no home folder made.
 const ACCOUNT: [&str; 6] = ["--system", "--user-group", "--shell", "/usr/sbin/nologin", "--home-dir", DATA];
-/// The unit reads the role here.
+/// The units read the role and the group of accounts here.
 const DEFAULTS: &str = "/etc/default/understudy";
 /// As long as `restart` waits.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(80);
@@ -116,19 +117,32 @@ pub(super) fn install(
     give_to_user(files.chain([&settings.data]))?;
     fs::set_permissions(folder, fs::Permissions::from_mode(0o755)).map_err(failed)?;
     files::install()?;
-    let earlier = fs::read_to_string(DEFAULTS).unwrap_or_default();
-    let others: String = earlier.split_inclusive('\n').filter(|line| !line.starts_with("ROLE=")).collect();
-    let text = format!("{}\nROLE={}\n", others.trim_end(), role.word());
-    fs::create_dir_all("/etc/default")
-        .and_then(|()| fs::write(DEFAULTS, text.trim_start()))
-        .map_err(failed)?;
+    set_default("ROLE", role.word())?;
     call(Command::new("systemctl").arg("daemon-reload"))?;
+    if let Some(group) = &settings.accounts_group {
+        accounts::install(group)?;
+    }
     start().map(drop)
+}
+
+/// The value of a variable that the units read.
+fn default_of(name: &str) -> Option<String> {
+    let defaults = fs::read_to_string(DEFAULTS).ok()?;
+    defaults.lines().rev().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).map(String::from)
+}
+
+fn set_default(name: &str, value: &str) -> Result<(), Failure> {
+    let (earlier, start) = (fs::read_to_string(DEFAULTS).unwrap_or_default(), format!("{name}="));
+    let others: String = earlier.split_inclusive('\n').filter(|line| !line.starts_with(&start)).collect();
+    let text = format!("{}\n{start}{value}\n", others.trim_end());
+    let written = fs::create_dir_all("/etc/default").and_then(|()| fs::write(DEFAULTS, text.trim_start()));
+    written.map_err(|error| Failure::error(format!("installing the service: {error}")))
 }
 
 /// Gives an existing service this program and its unit. Returns true if its node still runs an earlier file.
 pub(super) fn refresh(settings: &Settings) -> Result<bool, Failure> {
     let Some(program) = files::refresh(&settings.name)? else { return Ok(false) };
+    accounts::refresh()?;
     let Some(pid) = main_pid()? else { return Ok(false) };
     // In a container, root may not be allowed to look. A needless restart does no harm.
     let (Ok(running), Ok(installed)) = (fs::metadata(format!("/proc/{pid}/exe")), fs::metadata(program))
@@ -149,9 +163,11 @@ pub(super) fn restart_in_place(settings: &Settings) -> Result<(), Failure> {
 
 /// The role in which the unit starts the node.
 pub(super) fn role() -> Role {
-    let defaults = fs::read_to_string(DEFAULTS).unwrap_or_default();
-    let last = defaults.lines().rfind(|line| line.starts_with("ROLE="));
-    if last.is_some_and(|line| line.contains(Role::Worker.word())) { Role::Worker } else { Role::Master }
+    if default_of("ROLE").is_some_and(|role| role.contains(Role::Worker.word())) {
+        Role::Worker
+    } else {
+        Role::Master
+    }
 }
 
 /// Starts the service now and at each boot.

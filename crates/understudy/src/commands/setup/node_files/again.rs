@@ -10,7 +10,7 @@ use client_cli::output;
 use super::{KEY_FILES, NodeFiles, UNFINISHED};
 use crate::commands::setup::first_start::SetUp;
 use crate::commands::setup::machine::{self, role_of};
-use crate::commands::setup::{founding, moved_folder, new_address, service};
+use crate::commands::setup::{accounts, founding, moved_folder, new_address, service};
 use crate::settings::{self, SettingsFile};
 
 /// The command that starts the node.
@@ -47,12 +47,18 @@ impl NodeFiles {
         let host = self.settings.text("node.advertise");
         let has_flags =
             std::env::args_os().any(|word| word != "--service" && word.as_encoded_bytes().starts_with(b"--"));
-        let ignored = match (&name, host) {
-            (Some(_), Some(_)) => ", so flags other than --name and --advertise are ignored",
-            (Some(_), None) => ", so flags other than --name are ignored",
-            (None, Some(_)) => ", so flags other than --advertise are ignored",
-            (None, None) if has_flags => ", so flags are ignored",
-            (None, None) => "",
+        let group = self.settings.text(accounts::GROUP_KEY);
+        let mut used = Vec::new();
+        for (flag, value) in [("--name", name.as_deref()), ("--advertise", host), ("--accounts", group)] {
+            used.extend(value.map(|_| flag));
+        }
+        if group.is_some() && self.settings.get(accounts::ROLE_KEY).is_some() {
+            used.push("--accounts-role");
+        }
+        let ignored = match &used[..] {
+            [] if has_flags => ", so flags are ignored".into(),
+            [] => String::new(),
+            used => format!(", so flags other than {} are ignored", used.join(" and ")),
         };
         output::print_notice(&format!(
             "this machine is set up already{ignored}; its settings are in {}",
@@ -68,6 +74,7 @@ impl NodeFiles {
     pub(in crate::commands::setup) fn start_again(self, typed: Typed<'_>) -> Outcome {
         let file = self.file("node.toml");
         moved_folder::follow(&file)?;
+        let has_new_accounts = accounts::convert(&file, &self.settings, self.is_service)?;
         let new_peer = self.save_address(typed)?;
         let has_new_address = self.apply_flags()?;
         let role = role_of(&SettingsFile::read(&file)?);
@@ -102,7 +109,10 @@ impl NodeFiles {
         if is_running && let Some(peer) = new_peer {
             return new_address::restart(&settings, &format!("and looks for its cluster at {peer}"));
         }
-        if is_running && runs_earlier_program {
+        if is_running && has_new_accounts && !self.is_service {
+            return new_address::restart(&settings, "with accounts");
+        }
+        if is_running && (runs_earlier_program || has_new_accounts) {
             service::restart_in_place(&settings)?;
         }
         if self.is_service {

@@ -23,7 +23,7 @@ const UNEDITED_UNITS: [&str; 2] = [
 const NEEDRESTART: &str = include_str!("../../../../../../packaging/node/needrestart.conf");
 const NEEDRESTART_FILE: &str = "/etc/needrestart/conf.d/understudy.conf";
 /// Where the package has the program and the unit.
-const PACKAGED: &str = "/usr/bin/understudy";
+pub(super) const PACKAGED: &str = "/usr/bin/understudy";
 const PACKAGED_UNIT: &str = "/lib/systemd/system/understudy.service";
 /// Where they go without the package. The service could not read a program in a home folder.
 const LOCAL: &str = "/usr/local/bin/understudy";
@@ -54,7 +54,7 @@ pub(super) fn refresh(node: &str) -> Result<Option<PathBuf>, Failure> {
     call(Command::new("systemctl").arg("daemon-reload"))?;
     let start = property("ExecStart")?;
     // A missing or masked unit has no command, and its start reports that.
-    let Some((installed, _)) = start.trim_start_matches("{ path=").split_once(" ; ") else { return Ok(None) };
+    let Some(installed) = program_of(&start) else { return Ok(None) };
     let program = read(&own_program()?)?;
     if !fs::read(installed).is_ok_and(|found| found == program) {
         if let Some(why) = reason_to_keep(installed)? {
@@ -66,6 +66,11 @@ pub(super) fn refresh(node: &str) -> Result<Option<PathBuf>, Failure> {
     }
     refresh_unit(node, installed)?;
     Ok(Some(installed.into()))
+}
+
+/// The path in systemd's property `ExecStart`.
+pub(super) fn program_of(start: &str) -> Option<&str> {
+    Some(start.trim_start_matches("{ path=").split_once(" ; ")?.0)
 }
 
 /// Why this program must not replace the one that the service starts.
@@ -159,7 +164,7 @@ fn read(file: &Path) -> Result<Vec<u8>, Failure> {
 }
 
 /// Replaces a file in one step, so that neither a full disk nor a power cut leaves half a program.
-fn replace(file: &str, content: &[u8], mode: u32) -> Result<(), Failure> {
+pub(super) fn replace(file: &str, content: &[u8], mode: u32) -> Result<(), Failure> {
     let folder = Path::new(file).parent().unwrap_or(Path::new("/"));
     if !folder.exists() {
         // Unlike `mkdir`, this ignores root's umask.

@@ -1,0 +1,230 @@
+//! The node's side of accounts: one runner for each account that has work ([decision 32](../../../../docs/adr/0032-accounts.md)).
+//!
+//! A runner lives as long as the node holds its [`Connection`]. It *retires* when the node gives it no further task: after an idle
+//! minute, at a restart, and when the account has changed. Its attempts hold the connection until they end.
+//!
+//! The account controls its runner, so nothing that a runner says is trusted, and nothing waits for one but its own account's work.
+
+pub(crate) mod attempt;
+mod connection;
+mod ends;
+mod files;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use tokio::sync::watch;
+
+use self::connection::Connection;
+pub(super) use self::ends::checked_answer;
+use crate::os::starter::{self, Member};
+use crate::runner::process::messages::{self, MessageReader, Setup, Task};
+use crate::runner::settings::{AccountSettings, ExecutorSettings};
+use crate::runner::shares::threads::on_own_thread;
+
+/// How long the answer holds whether an account may run jobs, and with which groups.
+const LOOKUP_VALID: Duration = Duration::from_secs(10);
+/// A runner without tasks retires after this time.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Longest wait for a runner to check what it lacks, or to remove its environments.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The folders that do not answer a runner, by its account and its starter.
+pub(super) type HungFolders = BTreeMap<(String, i32), BTreeSet<String>>;
+
+/// The runners of a node.
+#[derive(Debug)]
+pub struct Runners {
+    /// `None` on a node without accounts, which may still have runners from before a restart.
+    settings: Option<AccountSettings>,
+    /// The encoded [`Setup`].
+    setup: Vec<u8>,
+    accounts: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<AccountState>>>>,
+    /// The processes above all runners, once for each connection.
+    starters: Mutex<Vec<i32>>,
+    pub(super) hung: watch::Sender<HungFolders>,
+}
+
+#[derive(Debug)]
+struct AccountState {
+    /// The account, or why it has no runner.
+    found: Result<Member, NoRunner>,
+    found_at: Option<Instant>,
+    connection: Option<Arc<Connection>>,
+    used_at: Instant,
+}
+
+/// What the node lacks to start a runner.
+#[derive(Clone, Debug)]
+pub(super) enum NoRunner {
+    ForAll(String),
+    ForAccount(String),
+}
+
+impl Runners {
+    pub(super) fn start(settings: &ExecutorSettings) -> Arc<Self> {
+        let setup = settings.accounts.as_ref().map(|_| messages::encode(&Setup::of(settings)));
+        let runners = Arc::new(Self {
+            settings: settings.accounts.clone(),
+            setup: setup.unwrap_or_default(),
+            accounts: Mutex::default(),
+            starters: Mutex::default(),
+            hung: watch::Sender::default(),
+        });
+        if runners.settings.is_some() {
+            tokio::spawn(retire_idle(Arc::downgrade(&runners)));
+        }
+        runners
+    }
+
+    /// The processes below which all programs of accounts run.
+    pub(crate) fn starters(&self) -> BTreeSet<i32> {
+        self.starters.lock().iter().copied().collect()
+    }
+
+    /// The folders that do not answer the runners of an account.
+    pub(super) fn hung_of(&self, account: &str) -> BTreeSet<String> {
+        let all = self.hung.borrow();
+        let own = all.iter().filter(|((name, _), _)| name == account);
+        own.flat_map(|(_, folders)| folders.iter().cloned()).collect()
+    }
+
+    /// Retires all runners.
+    pub(super) fn close(&self) {
+        self.accounts.lock().clear();
+    }
+
+    /// What the node lacks if its starter does not listen.
+    pub(super) async fn check_starter(&self) -> Result<(), String> {
+        match &self.settings {
+            Some(settings) => connection::connect(&settings.starter).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
+    /// The present runner of an account. Starts one if there is none. May be cancelled.
+    async fn connection(self: &Arc<Self>, account: &str) -> Result<Arc<Connection>, NoRunner> {
+        let settings = self.settings.as_ref().ok_or_else(|| NoRunner::ForAll("accounts".into()))?;
+        let new = || {
+            let found = Err(NoRunner::ForAccount(String::new()));
+            let state = AccountState { found, found_at: None, connection: None, used_at: Instant::now() };
+            Arc::new(tokio::sync::Mutex::new(state))
+        };
+        let shared = Arc::clone(self.accounts.lock().entry(account.to_owned()).or_insert_with(new));
+        let mut state = shared.lock().await;
+        state.used_at = Instant::now();
+        if state.found_at.is_none_or(|at| at.elapsed() >= LOOKUP_VALID) {
+            let found = look_up(settings, account.to_owned()).await.map_err(NoRunner::ForAccount);
+            if found.as_ref().ok() != state.found.as_ref().ok() {
+                state.connection = None;
+            }
+            state.found = found;
+            state.found_at = Some(Instant::now());
+        }
+        if let Err(why) = &state.found {
+            return Err(why.clone());
+        }
+        if let Some(connection) = state.connection.clone().filter(|connection| connection.is_usable()) {
+            return Ok(connection);
+        }
+        let opened = Connection::open(self, &settings.starter, account).await;
+        state.connection = opened.as_ref().ok().cloned();
+        if let Err(why @ NoRunner::ForAccount(_)) = &opened {
+            state.found = Err(why.clone());
+            state.found_at = Some(Instant::now());
+        }
+        opened
+    }
+
+    /// Gives a task to the runner of an account, and returns its socket. May be cancelled: the task has not begun then.
+    async fn begin(
+        self: &Arc<Self>,
+        account: &str,
+        task: &Task,
+    ) -> Result<(Arc<Connection>, MessageReader), NoRunner> {
+        let task = messages::encode(task);
+        let mut may_repeat = true;
+        loop {
+            let connection = self.connection(account).await?;
+            match connection.begin(&task).await {
+                Ok(reader) => return Ok((connection, reader)),
+                // The runner may have died while it was idle.
+                Err(_) if std::mem::take(&mut may_repeat) => {}
+                Err(error) => return Err(NoRunner::ForAccount(format!("a runner ({error})"))),
+            }
+        }
+    }
+
+    /// Has the runner of an account do a task that has one answer. The error is what the node lacks.
+    pub(super) async fn ask<T: DeserializeOwned>(
+        self: &Arc<Self>,
+        account: &str,
+        task: &Task,
+    ) -> Result<T, String> {
+        let begun = self.begin(account, task).await;
+        let (_connection, mut reader) =
+            begun.map_err(|(NoRunner::ForAll(what) | NoRunner::ForAccount(what))| what)?;
+        let answer = tokio::time::timeout(ANSWER_TIMEOUT, reader.next()).await.map_err(io::Error::from);
+        answer.flatten().map_err(|error| format!("a runner that answers ({error})"))
+    }
+
+    /// Has each account that has run a job here remove its unused environments.
+    pub async fn remove_unused_environments(self: &Arc<Self>) {
+        if self.settings.is_none() {
+            return;
+        }
+        let names = on_own_thread(names_of_folders).await.unwrap_or_default();
+        let clean = async |name: &String| {
+            if let Err(what) = self.ask::<()>(name, &Task::Clean).await {
+                tracing::info!(name: "packages", "Keeps the environments of {name}: this node lacks {what}");
+            }
+        };
+        // Not one by one, because a runner may stall.
+        for some in names.chunks(16) {
+            futures_util::future::join_all(some.iter().map(clean)).await;
+        }
+    }
+}
+
+async fn look_up(settings: &AccountSettings, account: String) -> Result<Member, String> {
+    let (find, group) = (settings.find_member, settings.group.clone());
+    let found = on_own_thread(move || find(&group, &account)).await;
+    found.map_err(|error| format!("a thread ({error})"))?
+}
+
+/// The name of the account with this uid. Blocks.
+#[must_use]
+pub fn account_name(uid: u32) -> Option<String> {
+    let entry = starter::look_up(&["getent", "passwd", &uid.to_string()])?;
+    entry.split(':').next().map(String::from)
+}
+
+fn names_of_folders() -> Vec<String> {
+    let mut names = Vec::new();
+    for entry in std::fs::read_dir(starter::FOLDERS).into_iter().flatten().flatten() {
+        let uid = entry.file_name().to_str().and_then(|uid| uid.parse().ok());
+        names.extend(uid.and_then(account_name));
+    }
+    names
+}
+
+async fn retire_idle(runners: Weak<Runners>) {
+    loop {
+        tokio::time::sleep(LOOKUP_VALID).await;
+        let Some(runners) = runners.upgrade() else { return };
+        runners.accounts.lock().retain(|account, shared| {
+            let is_asked = Arc::strong_count(shared) > 1;
+            let Ok(mut state) = shared.try_lock() else { return true };
+            let has_tasks = state.connection.as_ref().is_some_and(|open| Arc::strong_count(open) > 1);
+            // Only this runner notices when such a folder answers again.
+            if is_asked || has_tasks || !runners.hung_of(account).is_empty() {
+                state.used_at = Instant::now();
+            }
+            state.used_at.elapsed() < IDLE_TIMEOUT
+        });
+    }
+}

@@ -1,0 +1,236 @@
+//! `understudy starter --group GROUP`: all of this program that runs as root ([decision 32](../../../../docs/adr/0032-accounts.md)).
+//! systemd starts it for each connection of the node, which is its standard input.
+//!
+//! ```text
+//! node ── NAME ──▶ starter ── setpriv ──▶ understudy runner, as that account, with the same standard input
+//! node ◀── ok PID, or: lacks WHAT
+//! ```
+//! It reads nothing else from the node, and nothing from the runner. It never looks into a folder of the account: that could have
+//! links, and NFS does not trust root. The installed program may be another version than the node, so these lines must stay.
+
+use std::fs::{self, DirBuilder, Permissions};
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::net::Shutdown;
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, lchown};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode, Stdio};
+use std::time::{Duration, Instant};
+
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signalfd::SignalFd;
+use protocol::accounts::GUEST;
+use rustix::process::{Pid, WaitOptions, kill_process, wait};
+
+/// The first argument of this program, and of the one that it starts.
+pub const STARTER: &str = "starter";
+/// See [`STARTER`].
+pub const RUNNER: &str = "runner";
+/// Has a folder for each account, named by its uid.
+pub const FOLDERS: &str = "/var/lib/understudy-accounts";
+/// The account of the node.
+const NODE: &str = "understudy";
+/// Where `getent`, `id`, `setpriv` and `timeout` are looked for.
+const PATH: &str = "/usr/bin:/bin";
+const NAME_BYTES: usize = 64;
+/// Time for the runner and its supervisors to end their programs and containers, and then for what is killed to go.
+const GRACE: Duration = Duration::from_secs(8);
+const KILL_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// An account that may run jobs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// As the system writes it.
+    pub name: String,
+    /// Never that of root or the node.
+    pub uid: u32,
+    /// Its primary group.
+    pub gid: u32,
+    /// Nothing here enters it.
+    pub home: String,
+    /// The numbers of all its groups.
+    pub groups: Vec<String>,
+}
+
+impl Member {
+    /// Finds a member of `group`, or the guest, by its name. Blocks for up to 20 s.
+    ///
+    /// # Errors
+    /// What the machine lacks to run jobs under this name.
+    pub fn named(group: &str, name: &str) -> Result<Self, String> {
+        let is_plain = |letter: char| letter.is_alphanumeric() || "._-@".contains(letter);
+        let missing = || format!("an account named {name:?}");
+        if name.len() > NAME_BYTES || !name.chars().all(is_plain) {
+            return Err(missing());
+        }
+        let entry = look_up(&["getent", "passwd", "--", name]).ok_or_else(missing)?;
+        let [found, _, uid, gid, _, home, _] = entry.split(':').collect::<Vec<_>>()[..] else {
+            return Err(missing());
+        };
+        // `getent` also takes numbers, and a directory service other spellings.
+        let (true, Ok(uid), Ok(gid)) = (found == name, uid.parse::<u32>(), gid.parse::<u32>()) else {
+            return Err(missing());
+        };
+        // To `setresuid` and `setresgid`, the highest number means "leave it".
+        if uid == 0 || uid == u32::MAX || gid == u32::MAX || name == NODE || Some(uid) == node_uid() {
+            return Err(format!(
+                "the right to run jobs as {name}, which root and the node's own account never do"
+            ));
+        }
+        let groups = look_up(&["id", "-G", "--", name]).ok_or_else(missing)?;
+        let groups: Vec<String> = groups.split(' ').map(String::from).collect();
+        let entry = look_up(&["getent", "group", "--", group]).unwrap_or_default();
+        let is_member = entry.split(':').nth(2).is_some_and(|gid| groups.iter().any(|own| own == gid));
+        if !is_member && name != GUEST {
+            return Err(format!("a member named {name} in the group {group}"));
+        }
+        Ok(Self { name: name.into(), uid, gid, home: home.into(), groups })
+    }
+}
+
+/// What a program prints that asks the system's name service, which a static program cannot load.
+pub fn look_up(words: &[&str]) -> Option<String> {
+    let mut command = Command::new("timeout");
+    command.args(["--signal=KILL", "5"]).args(words).env_clear().env("PATH", PATH).stdin(Stdio::null());
+    let output = command.output().ok().filter(|output| output.status.success())?;
+    Some(String::from_utf8(output.stdout).ok()?.lines().next()?.to_owned())
+}
+
+fn node_uid() -> Option<u32> {
+    look_up(&["id", "-u", NODE])?.parse().ok()
+}
+
+/// Serves one connection.
+#[must_use]
+pub fn main() -> ExitCode {
+    let arguments: Vec<String> = std::env::args_os().skip(2).flat_map(|word| word.into_string()).collect();
+    let node = io::stdin().as_fd().try_clone_to_owned().map(UnixStream::from);
+    let (["--group", group], Ok(mut node)) =
+        (&arguments.iter().map(String::as_str).collect::<Vec<_>>()[..], node)
+    else {
+        eprintln!("usage: understudy starter --group GROUP, with the node's connection as standard input");
+        return ExitCode::from(2);
+    };
+    // The node learns of a failure from the answer, or from the end of the connection.
+    match admit(&mut node, group)
+        .and_then(|member| start(&member).map_err(|error| format!("a runner ({error})")))
+    {
+        Ok(runner) => {
+            let _ = writeln!(node, "ok {}", std::process::id());
+            let _ = wait_for_either(&node, runner);
+            end_descendants();
+        }
+        Err(lacks) => drop(writeln!(node, "lacks {lacks}")),
+    }
+    // This tells the node that no process is left, also if the account has kept a copy of the socket.
+    let _ = node.shutdown(Shutdown::Both);
+    ExitCode::SUCCESS
+}
+
+fn admit(node: &mut UnixStream, group: &str) -> Result<Member, String> {
+    let peer = rustix::net::sockopt::socket_peercred(&*node).map(|peer| peer.uid.as_raw());
+    if peer.is_err() || peer.ok() != node_uid() {
+        return Err(format!("the right to use the starter, which only the account {NODE} has"));
+    }
+    // Byte by byte, because what follows the line is for the runner.
+    let (mut name, mut byte) = (Vec::new(), [0]);
+    while name.len() <= NAME_BYTES {
+        node.read_exact(&mut byte).map_err(|error| format!("a connection ({error})"))?;
+        if byte == *b"\n" {
+            break;
+        }
+        name.extend(byte);
+    }
+    Member::named(group, &String::from_utf8_lossy(&name))
+}
+
+fn start(member: &Member) -> io::Result<Pid> {
+    let Member { name, uid, gid, home, .. } = member;
+    fs::create_dir_all(FOLDERS)?;
+    fs::set_permissions(FOLDERS, Permissions::from_mode(0o755))?;
+    // Only root can create or replace this entry.
+    let folder = Path::new(FOLDERS).join(uid.to_string());
+    DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
+    lchown(&folder, Some(*uid), Some(*gid))?;
+    // Whatever the runner leaves behind becomes a child of this process.
+    nix::sys::prctl::set_child_subreaper(true)?;
+    let unit = enter_cgroup_for_runner();
+    let mut setpriv = Command::new("setpriv");
+    // Without the sign, setpriv would prefer an account or group that has this number as its name.
+    setpriv.args([&format!("--reuid=+{uid}"), &format!("--regid=+{gid}"), "--init-groups", "--"]);
+    setpriv.arg(std::env::current_exe()?).arg(RUNNER).current_dir(folder).stdout(Stdio::null());
+    setpriv.env_clear().envs([("PATH", PATH), ("HOME", home), ("USER", name), ("LOGNAME", name)]);
+    let runner = setpriv.spawn()?;
+    if let Ok(unit) = unit {
+        // The runner waits for the node until then. Without a cgroup, its supervisors measure the memory.
+        let _ = give_cgroup(&unit, member);
+    }
+    Ok(Pid::from_child(&runner))
+}
+
+/// Moves this process to the cgroup in which the runner is to start, and returns the one of its unit. It changes no other unit's.
+fn enter_cgroup_for_runner() -> io::Result<PathBuf> {
+    let own = fs::read_to_string("/proc/self/cgroup")?;
+    let path = own.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
+    if !path.rsplit('/').next().is_some_and(|name| name.starts_with("understudy-starter@")) {
+        return Err(ErrorKind::NotFound.into());
+    }
+    let unit = Path::new("/sys/fs/cgroup").join(path);
+    fs::create_dir(unit.join("starter"))?;
+    fs::create_dir(unit.join("account"))?;
+    fs::write(unit.join("account/cgroup.procs"), "0")?;
+    Ok(unit)
+}
+
+/// Leaves the runner's cgroup, and only then delegates it, so that the account never has power over a process of root.
+fn give_cgroup(unit: &Path, member: &Member) -> io::Result<()> {
+    fs::write(unit.join("starter/cgroup.procs"), "0")?;
+    fs::write(unit.join("cgroup.subtree_control"), "+memory +pids")?;
+    for part in ["account/cgroup.procs", "account/cgroup.subtree_control", "account"] {
+        lchown(unit.join(part), Some(member.uid), Some(member.gid))?;
+    }
+    Ok(())
+}
+
+/// Waits until the runner has ended, or the node has hung up.
+fn wait_for_either(node: &UnixStream, runner: Pid) -> io::Result<()> {
+    let signals = SigSet::from(Signal::SIGCHLD);
+    signals.thread_block()?;
+    let children = SignalFd::new(&signals)?;
+    let hangup = PollFlags::from_bits_retain(nix::libc::POLLRDHUP);
+    loop {
+        while let Some((ended, _)) = wait(WaitOptions::NOHANG)? {
+            if ended == runner {
+                return Ok(());
+            }
+        }
+        let mut awaited =
+            [PollFd::new(children.as_fd(), PollFlags::POLLIN), PollFd::new(node.as_fd(), hangup)];
+        poll(&mut awaited, PollTimeout::NONE)?;
+        if awaited[0].any() != Some(true) {
+            return Ok(());
+        }
+        children.read_signal()?;
+    }
+}
+
+/// Kills only its own children, whose numbers cannot be reused before it has reaped them. Their children follow in the next round.
+fn end_descendants() {
+    let began = Instant::now();
+    while began.elapsed() < GRACE + KILL_TIMEOUT {
+        match wait(WaitOptions::NOHANG) {
+            Ok(Some(_)) => continue,
+            Ok(None) => {}
+            Err(_) => return,
+        }
+        if began.elapsed() >= GRACE {
+            let children = fs::read_to_string("/proc/thread-self/children").unwrap_or_default();
+            for child in children.split_whitespace().flat_map(str::parse).filter_map(Pid::from_raw) {
+                let _ = kill_process(child, rustix::process::Signal::KILL);
+            }
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
