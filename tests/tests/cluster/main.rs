@@ -1,5 +1,6 @@
 //! Tests of clusters of real processes, as users see them.
 
+mod accounts;
 mod addresses;
 mod advice;
 mod alerts;

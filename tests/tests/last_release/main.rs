@@ -22,6 +22,16 @@ seq 3 | u submit --key batch --each - -- echo {}
 seq 3 | u submit --key chunks --each - --chunk 2 -- echo {}
 ";
 
+#[test]
+fn a_cluster_of_the_last_release_gets_accounts_only_after_all_its_nodes_are_updated() {
+    if !tests::machines::can_run() {
+        return;
+    }
+    let mut run = std::process::Command::new(root().join("tests/accounts/run"));
+    let ended = run.arg("conversion").env("UNDERSTUDY_BIN", program()).output().expect("bash runs");
+    assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
+}
+
 struct Version {
     program: PathBuf,
     /// An interpreter that has the client of this version.

@@ -1,0 +1,15 @@
+# shellcheck shell=bash disable=SC2016,SC2154 # the shells of people and jobs expand them; common.sh has the variables
+# With the default role own, members see only their own jobs. No node isolates.
+says 'Members see only their own jobs' cat c.log
+job=$(anna b 'understudy submit -- id -un')
+anna c "understudy wait $job" >/dev/null 2>&1
+is anna anna a "understudy output $job"
+says 'exit 1' ben a "understudy output $job"
+anna c "understudy schedule add '@every 1s' --name tick --workdir \$HOME -- sh -c 'id -un >tick'" >/dev/null 2>&1
+soon is anna anna a 'cat tick'
+
+# The same for a person who is invited with that role, whose schedules the ledger knows as such.
+ben a "$(admin a 'understudy invite --user ben --role own' 2>"$MACHINES/invited" | grep -o 'understudy login .*')" >/dev/null
+fails grep -q no-isolation invited
+ben a "understudy schedule add '@every 1s' --name tick --workdir \$HOME -- sh -c 'id -un >tick'" >/dev/null 2>&1
+soon is ben ben a 'cat tick'

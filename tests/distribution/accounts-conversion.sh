@@ -1,0 +1,38 @@
+# shellcheck shell=bash
+# A service gets accounts by the steps of docs/accounts.md, and loses them again. It is one of OLD_PROGRAM, if that is given.
+first=/host/old
+[ -e $first ] || first=/host/understudy
+groupadd lab
+useradd --create-home --shell /bin/bash --groups lab anna
+$first init --service >/dev/null
+says understudy understudy run -- id -un
+understudy submit --name running sh 'touch /tmp/began; until [ -e /run/go ]; do sleep 1; done; id -un' >/dev/null
+within 120 test -e /tmp/began
+if [ $first = /host/old ]; then
+  before=$(cat /etc/understudy/node.toml /etc/default/understudy /usr/local/bin/understudy | sha256sum)
+  says 'nothing was done*exit 1' /host/understudy join --service --accounts lab
+  [ "$(cat /etc/understudy/node.toml /etc/default/understudy /usr/local/bin/understudy | sha256sum)" = "$before" ]
+  fails test -e /etc/systemd/system/understudy-starter.socket
+  /host/understudy join --service >/dev/null
+fi
+
+within 60 says 'change the keys*An admin of the cluster' sudo understudy join --service --accounts lab
+says anna anna 'cd; understudy exec id -un'
+touch /run/go
+understudy wait running >/dev/null
+says understudy understudy output running
+[ "$(understudy job running --json | jq '[.. | .attempts? | arrays | .[]] | length')" = 1 ]
+
+# The node's own settings do not change the starter's group.
+sed -i 's/^accounts = .*/accounts = "anna"/' /etc/understudy/node.toml
+understudy join --service >/dev/null
+grep -qx ACCOUNTS=lab /etc/default/understudy
+
+sed -i '/^accounts/d' /etc/understudy/node.toml
+systemctl disable -q --now understudy-starter.socket
+rm /etc/systemd/system/understudy.service.d/accounts.conf
+sed -i /^ACCOUNTS/d /etc/default/understudy
+systemctl daemon-reload
+systemctl restart understudy
+within 120 says understudy understudy run -- id -un
+fails test -e /run/understudy/login
