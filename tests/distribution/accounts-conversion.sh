@@ -28,11 +28,12 @@ sed -i 's/^accounts = .*/accounts = "anna"/' /etc/understudy/node.toml
 understudy join --service >/dev/null
 grep -qx ACCOUNTS=lab /etc/default/understudy
 
-sed -i '/^accounts/d' /etc/understudy/node.toml
+systemctl stop understudy
 systemctl disable -q --now understudy-starter.socket
+sed -i '/^accounts/d' /etc/understudy/node.toml
 rm /etc/systemd/system/understudy.service.d/accounts.conf
 sed -i /^ACCOUNTS/d /etc/default/understudy
 systemctl daemon-reload
-systemctl restart understudy
+systemctl start understudy
 within 120 says understudy understudy run -- id -un
 fails test -e /run/understudy/login
