@@ -73,6 +73,7 @@ impl Offer {
             self.headers.insert(LACKS_HEADER.into(), [lacks.into()].into());
         }
         self.headers.retain(|name, _| !is_header(name));
+        self.remove_account_settings();
     }
 
     /// Whether the leader has recorded that the cluster has accounts, and this node none.

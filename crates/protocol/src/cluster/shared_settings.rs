@@ -39,6 +39,8 @@ pub const OTHER_KEYS: [&str; 15] = [
     "worker.accounts",
     "worker.accounts_role",
 ];
+/// How many of them are reported below [`crate::accounts::LEVEL`].
+const KEYS_BEFORE_ACCOUNTS: usize = 13;
 
 impl Offer {
     /// Sets the values of [`RETENTION_KEYS`].
@@ -61,6 +63,14 @@ impl Offer {
     /// Sets the values of [`OTHER_KEYS`], each one word.
     pub fn set_shared_settings(&mut self, words: &[String; OTHER_KEYS.len()]) {
         self.headers.insert(OTHERS.into(), [words.join(" ")].into());
+    }
+
+    /// Leaves out the values of the settings of accounts.
+    pub(crate) fn remove_account_settings(&mut self) {
+        let Some(words) = self.words_of(OTHERS) else { return };
+        let earlier: Vec<&str> = words.take(KEYS_BEFORE_ACCOUNTS).collect();
+        let value = earlier.join(" ");
+        self.headers.insert(OTHERS.into(), [value].into());
     }
 
     /// Removes both headers.

@@ -93,5 +93,6 @@ fn new_headers_of_a_node_are_read() {
     offer.set_shared_settings(&std::array::from_fn(|position| position.to_string()));
     let hints = PlacementHints { lifetime: Lifetime::Left(3_630_000), files: vec![FileSum([0xb0; 32])] };
     hints.add_to(&mut offer);
+    offer.withhold_accounts(4);
     V0_5_0.check("offer: headers of level 4", &offer);
 }
