@@ -32,7 +32,7 @@ pub const RUNNER: &str = "runner";
 pub const FOLDERS: &str = "/var/lib/understudy-accounts";
 /// The account of the node.
 const NODE: &str = "understudy";
-/// Where `getent`, `id`, `setpriv` and `timeout` are looked for.
+/// Where `getent`, `id` and `setpriv` are looked for.
 const PATH: &str = "/usr/bin:/bin";
 const NAME_BYTES: usize = 64;
 /// Time for the runner and its supervisors to end their programs and containers, and then for what is killed to go.
@@ -92,7 +92,8 @@ impl Member {
 
 /// What a program prints that asks the system's name service, which a static program cannot load.
 pub fn look_up(words: &[&str]) -> Option<String> {
-    let mut command = Command::new("timeout");
+    // Without the whole path, `Command` would fork the node, which takes the longer the more memory it has.
+    let mut command = Command::new("/usr/bin/timeout");
     command.args(["--signal=KILL", "5"]).args(words).env_clear().env("PATH", PATH).stdin(Stdio::null());
     let output = command.output().ok().filter(|output| output.status.success())?;
     Some(String::from_utf8(output.stdout).ok()?.lines().next()?.to_owned())
