@@ -17,7 +17,7 @@ is anna admin a "$(client 2) run --submitter anna -- id -un"
 
 for kind in jobs chunks; do
   chunk=$([ $kind = jobs ] || echo --chunk auto)
-  for round in $(seq 0 "${ROUNDS:-9}"); do
+  for round in $(seq 0 "${ROUNDS:-45}"); do
     for turn in 0 1 2; do
       side=$(((round + turn) % 3))
       admin a "began=\$EPOCHREALTIME
