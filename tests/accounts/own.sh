@@ -13,3 +13,13 @@ ben a "$(admin a 'understudy invite --user ben --role own' 2>"$MACHINES/invited"
 fails grep -q no-isolation invited
 ben a "understudy schedule add '@every 1s' --name tick --workdir \$HOME -- sh -c 'id -un >tick'" >/dev/null 2>&1
 soon is ben ben a 'cat tick'
+
+# A member has no stored token, and the node may not enter her home. Neither is a reason to warn of her schedule.
+is '' anna a 'mkdir work; understudy schedule add @daily --name daily --workdir $HOME/work -- true 2>&1 >/dev/null'
+anna a 'understudy schedule list --json' >schedules
+grep -q '"name": "anna.daily"' schedules
+fails grep -q submitter_lacks_token schedules
+
+# The guest's account is shared, so a job that gets it still needs a sandbox.
+job=$(anna a 'understudy submit --require lab=sh -- true' 2>/dev/null)
+says 'does not isolate jobs' anna a "understudy why $job"

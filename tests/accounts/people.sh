@@ -80,6 +80,12 @@ is checked ben a 'understudy exec --node b bash "$MACHINES/reach"'
 says 'reads*private*reaches*checked' anna a 'understudy exec --node b bash "$MACHINES/reach"'
 is ben ben a "understudy run --require 'lab=*' -- id -un"
 is checked admin a 'understudy run --node b -- bash "$MACHINES/reach"'
+# The mode of the socket does not stop root, so this reaches the starter's own check.
+says 'lacks the right to use the starter' machines as root b python3 -c 'import socket
+starter = socket.socket(socket.AF_UNIX)
+starter.connect("/run/understudy-starter")
+starter.send(b"anna\n")
+print(starter.makefile().readline())'
 anna a "understudy cancel $sleeping" >/dev/null 2>&1
 soon fails processes_of anna -x sleep
 
