@@ -5,7 +5,7 @@
 namespaces=(unshare --net --uts --pid --fork --kill-child --mount-proc)
 if [ $$ != 1 ]; then
   "${namespaces[@]}" true 2>/dev/null || { echo "not run: no root, or no namespaces" >&2; exit 77; }
-  exec "${namespaces[@]}" "scripts/${0##*/}" "$@"
+  exec "${namespaces[@]}" "scripts/stages/${0##*/}" "$@"
 fi
 
 work="$(mktemp -d)"

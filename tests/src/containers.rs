@@ -55,7 +55,7 @@ pub fn missing() -> Option<&'static str> {
             return Some("no docker-compose");
         }
         (!succeeds("docker", &["image", "inspect", &image()]))
-            .then_some("no image (scripts/container-tests builds it)")
+            .then_some("no image (scripts/stages/container-tests builds it)")
     })
 }
 

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::source::root;
 use crate::wait::{PATIENCE, eventually};
 
-/// A Python with ZeroMQ: `$UNDERSTUDY_LAB_PYTHON`, otherwise the one that `scripts/lab-python` installs.
+/// A Python with ZeroMQ: `$UNDERSTUDY_LAB_PYTHON`, otherwise the one that `scripts/lib/lab-python` installs.
 fn python() -> &'static Path {
     static PYTHON: OnceLock<PathBuf> = OnceLock::new();
     PYTHON.get_or_init(|| {
@@ -23,12 +23,12 @@ fn python() -> &'static Path {
         }
         let me = std::env::current_exe().expect("a test knows its own file");
         let target = me.ancestors().nth(3).expect("TARGET/PROFILE/deps/test");
-        let output = Command::new(root().join("scripts/lab-python"))
+        let output = Command::new(root().join("scripts/lib/lab-python"))
             .env("CARGO_TARGET_DIR", target)
             .stderr(Stdio::inherit())
             .output()
-            .expect("scripts/lab-python runs");
-        assert!(output.status.success(), "scripts/lab-python: {}", output.status);
+            .expect("scripts/lib/lab-python runs");
+        assert!(output.status.success(), "scripts/lib/lab-python: {}", output.status);
         PathBuf::from(String::from_utf8_lossy(&output.stdout).trim())
     })
 }

@@ -10,7 +10,7 @@ use crate::wait::until;
 /// Time limit for the clients, long enough for a busy machine. Ten requests take at least ten seconds.
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(240);
 
-/// The images of clients and workers, built by `scripts/container-tests`.
+/// The images of clients and workers, built by `scripts/stages/container-tests`.
 const IMAGES: [(&str, &str); 2] =
     [("LAB_CLIENT_IMAGE", "understudy-lab-client:test"), ("LAB_WORKER_IMAGE", "understudy-lab-worker:test")];
 
@@ -31,7 +31,7 @@ impl LabContainers {
         let lacks = missing().or_else(|| {
             let there = |(_, image): &(&str, &str)| succeeds("docker", &["image", "inspect", image]);
             (!IMAGES.iter().all(there))
-                .then_some("no images of the lab (scripts/container-tests builds them)")
+                .then_some("no images of the lab (scripts/stages/container-tests builds them)")
         });
         if let Some(what) = lacks {
             crate::needs::not_run(what);

@@ -27,7 +27,8 @@ pub fn program() -> &'static Path {
         let me = std::env::current_exe().expect("a test knows its own file");
         let profile = me.parent().and_then(Path::parent).expect("TARGET/PROFILE/deps/test");
         let target = profile.parent().expect("TARGET/PROFILE");
-        let built = without_settings(root().join("scripts/program")).env("CARGO_TARGET_DIR", target).output();
+        let built =
+            without_settings(root().join("scripts/lib/program")).env("CARGO_TARGET_DIR", target).output();
         let built = built.expect("bash runs");
         assert!(built.status.success(), "building it: {}", String::from_utf8_lossy(&built.stderr));
         PathBuf::from(String::from_utf8_lossy(&built.stdout).trim())

@@ -20,7 +20,7 @@ use crate::wait::{eventually, until};
 /// Time limit for the start of RabbitMQ, long enough for a busy machine.
 const START: Duration = Duration::from_secs(240);
 
-/// The queue's image, built by `scripts/container-tests`.
+/// The queue's image, built by `scripts/stages/container-tests`.
 pub const QUEUE_IMAGE: &str = "understudy-queue:test";
 
 /// What these tests lack to run. Returns `None` if nothing is missing.
@@ -28,7 +28,7 @@ pub const QUEUE_IMAGE: &str = "understudy-queue:test";
 pub fn lacking() -> Option<&'static str> {
     missing().or_else(|| {
         if !succeeds("docker", &["image", "inspect", QUEUE_IMAGE]) {
-            return Some("no image of the queue (scripts/container-tests builds it)");
+            return Some("no image of the queue (scripts/stages/container-tests builds it)");
         }
         (!succeeds("amqp-publish", &["--help"])).then_some("no amqp-publish (package amqp-tools)")
     })

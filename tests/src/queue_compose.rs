@@ -7,7 +7,7 @@ use crate::ports::Ports;
 use crate::queue_components::{QUEUE_IMAGE, lacking};
 use crate::source::root;
 
-/// The worker's image, built by `scripts/container-tests`.
+/// The worker's image, built by `scripts/stages/container-tests`.
 const WORKER_IMAGE: &str = "understudy-queue-worker:test";
 
 /// A project with its own name, network, volumes and ports of this machine.
@@ -23,7 +23,7 @@ impl QueueCompose {
     pub fn laid_out() -> Option<Self> {
         let lacks = lacking().or_else(|| {
             (!succeeds("docker", &["image", "inspect", WORKER_IMAGE]))
-                .then_some("no image of the queue's workers (scripts/container-tests builds it)")
+                .then_some("no image of the queue's workers (scripts/stages/container-tests builds it)")
         });
         if let Some(what) = lacks {
             crate::needs::not_run(what);

@@ -24,7 +24,7 @@ const OUTSTANDING: [usize; 4] = [1, 16, 256, 1_024];
 const BYTES: [usize; 2] = [100, 10_240];
 const WORKERS: usize = 4;
 
-/// A running system, and how long it is measured. `scripts/compare` starts and stops it.
+/// A running system, and how long it is measured. `scripts/measure/compare` starts and stops it.
 #[derive(Debug, clap::Args)]
 pub struct Peer {
     #[arg(value_parser = ["etcd", "rabbitmq"])]

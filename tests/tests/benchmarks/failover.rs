@@ -1,4 +1,4 @@
-//! Measures how long users wait after the leader is killed, or its disk hangs (`scripts/failover`).
+//! Measures how long users wait after the leader is killed, or its disk hangs (`scripts/measure/failover`).
 
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};

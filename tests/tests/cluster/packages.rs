@@ -23,7 +23,7 @@ steps:
 fn copy_uv(folder: &Path) {
     let script = r#"cp "$(command -v uv || echo "$("$0")/uv")" "$1/uv.new" && mv "$1/uv.new" "$1/uv""#;
     let mut shell = Command::new("sh");
-    shell.args(["-c", script]).arg(source::root().join("scripts/client-python")).arg(folder);
+    shell.args(["-c", script]).arg(source::root().join("scripts/lib/client-python")).arg(folder);
     assert!(shell.status().expect("sh runs").success());
 }
 

@@ -1,4 +1,4 @@
-//! Slurm's commands. What the cases in `tests/slurm` must print was recorded from Debian's Slurm by `scripts/slurm-compare`.
+//! Slurm's commands. What the cases in `tests/slurm` must print was recorded from Debian's Slurm by `scripts/stages/slurm-compare`.
 
 use std::fs;
 use std::path::Path;

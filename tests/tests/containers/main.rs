@@ -1,5 +1,5 @@
 //! Tests of the compose file as users start it, and of jobs that call Docker. Without Docker, each test prints `not run: no Docker` and passes.
-//! `scripts/container-tests` counts these lines.
+//! `scripts/stages/container-tests` counts these lines.
 
 mod compose;
 mod faults;

@@ -227,7 +227,7 @@ fn the_service_sends_mail_as_the_manual_says_keeps_jobs_through_a_reload_and_is_
     std::fs::write(given.path().join("sendmail.toml"), sendmail).expect("a file");
     for (server, word) in [("postfix", "postdrop"), ("exim4-daemon-light", "NoNewPrivileges")] {
         give("mail.conf", word);
-        let image = output(Command::new(root().join("scripts/mail-image")).arg(server));
+        let image = output(Command::new(root().join("scripts/stages/mail-image")).arg(server));
         let machine = Machine::boot(&image, given.path());
         output(Command::new("docker").args(["exec", &machine.0, "sh", "-euxc", STORY]));
         if server == "postfix" {
@@ -246,7 +246,7 @@ fn run_story(story: &str, give: impl FnOnce(&Path)) {
     let given = tempfile::tempdir().expect("a folder");
     std::fs::copy(program(), given.path().join("understudy")).expect("the program");
     give(given.path());
-    let image = output(Command::new(root().join("scripts/mail-image")).arg("postfix"));
+    let image = output(Command::new(root().join("scripts/stages/mail-image")).arg("postfix"));
     let machine = Machine::boot(&image, given.path());
     let script = format!("{}{story}", include_str!("service/common.sh"));
     output(Command::new("docker").args(["exec", &machine.0, "bash", "-c", &script]));
@@ -267,7 +267,7 @@ fn the_printed_commands_make_a_cluster_of_a_package_that_was_started_without_ini
 #[test]
 fn a_service_of_the_last_release_gets_this_program_while_a_job_runs_and_this_unit_after_a_drain() {
     run_story(include_str!("service/upgrade.sh"), |given| {
-        let release = output(&mut Command::new(root().join("scripts/last-release")));
+        let release = output(&mut Command::new(root().join("scripts/lib/last-release")));
         std::fs::copy(Path::new(&release).join("understudy"), given.join("released")).expect("the release");
     });
 }

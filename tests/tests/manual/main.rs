@@ -21,7 +21,8 @@ const INSTALL: &str = "cargo install --path crates/understudy --locked";
 
 fn clean_clone(folder: &Path) -> PathBuf {
     let clone = folder.join("understudy");
-    let copied = Command::new(root().join("scripts/clean-clone")).arg(&clone).output().expect("bash runs");
+    let copied =
+        Command::new(root().join("scripts/lib/clean-clone")).arg(&clone).output().expect("bash runs");
     assert!(copied.status.success(), "{}", String::from_utf8_lossy(&copied.stderr));
     clone
 }
@@ -128,7 +129,7 @@ fn the_commands_of_the_manual_work_beside_a_cluster() {
     std::fs::create_dir(&programs).expect("a folder");
     std::os::unix::fs::symlink(program(), programs.join("understudy")).expect("a link");
     // Some pages speak ZeroMQ.
-    let python = Command::new(root().join("scripts/lab-python")).output().expect("bash runs");
+    let python = Command::new(root().join("scripts/lib/lab-python")).output().expect("bash runs");
     let python = String::from_utf8_lossy(&python.stdout).trim().to_string();
     std::fs::write(programs.join("python3"), format!("#!/bin/sh\nexec {python} \"$@\"\n"))
         .expect("a program");

@@ -16,7 +16,7 @@ const SYSTEM_PYTHON: &str = "/usr/bin/python3";
 pub(super) fn uv() -> Option<String> {
     static FOUND: OnceLock<Option<String>> = OnceLock::new();
     let of_client = || {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/client-python");
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/lib/client-python");
         let printed = String::from_utf8(Command::new(script).output().ok()?.stdout).ok()?;
         Some(format!("{}/uv", printed.trim())).filter(|path| crate::has_program(path))
     };
