@@ -1,4 +1,4 @@
-"""HyperQueue's side of scripts/measure/everyday-work: runs /bin/echo for each line of `list`, and writes its time to `seconds`.
+"""HyperQueue's side of everyday-work: runs /bin/echo for each line of `list`, and writes its time to `seconds`.
 
 Its server listens on all addresses and dials the host's name, so it is started in a network of its own.
 """

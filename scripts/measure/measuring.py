@@ -1,4 +1,4 @@
-"""What scripts/measure/large-files and scripts/measure/everyday-work share: requests to a node on this machine, and their times."""
+"""What large-files and everyday-work share: requests to a node on this machine, and their times."""
 
 import contextlib
 import http.client
