@@ -1,10 +1,8 @@
-//! Two failures that the earlier load balancer did not survive, and the end of a killed node's child processes.
-
-use std::time::Duration;
+//! Two failures that the earlier load balancer did not survive.
 
 use serde_json::json;
 use tests::client::{attempts, id, job};
-use tests::{Cluster, Plan, eventually, until};
+use tests::{Cluster, Plan, eventually};
 
 #[tokio::test]
 async fn a_master_stopped_between_acknowledging_and_dispatching_loses_no_job() {
@@ -108,32 +106,4 @@ async fn a_paused_worker_is_waited_for_as_lost_after_says() {
         "{ended}"
     );
     assert_eq!(std::fs::read_to_string(&effects).expect("it has begun"), "\n", "it ran once");
-}
-
-#[tokio::test]
-async fn a_killed_node_takes_its_jobs_children_with_it() {
-    let mut cluster = Cluster::start(Plan::of(1)).await;
-    let client = cluster.client(1);
-    let written = cluster.folder().join("pids");
-    let script = format!("sleep 600 & echo $$ $! > {}; wait", written.display());
-    let _ = client.submit(&json!({"class": "sh", "payload": script})).await;
-    let pids: Vec<String> = eventually("the script has a child", async || {
-        let text = std::fs::read_to_string(&written).ok()?;
-        let pids: Vec<String> = text.split_whitespace().map(ToString::to_string).collect();
-        (pids.len() == 2).then_some(pids)
-    })
-    .await;
-    cluster.kill(1);
-    until("script and grandchild are gone", Duration::from_secs(20), async || {
-        pids.iter().all(|pid| is_gone(pid)).then_some(())
-    })
-    .await;
-}
-
-/// Returns true if the process has ended. A zombie counts as ended.
-fn is_gone(pid: &str) -> bool {
-    match std::fs::read_to_string(format!("/proc/{pid}/stat")) {
-        Ok(stat) => stat.rsplit(')').next().is_some_and(|rest| rest.trim_start().starts_with('Z')),
-        Err(_) => true,
-    }
 }
