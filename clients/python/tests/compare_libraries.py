@@ -16,7 +16,7 @@ import loky
 import numpy as np
 import pandas as pd
 import pytest
-from conftest import Nodes, eventually
+from conftest import Nodes
 from interrupts import cancel_as_advised, interrupted
 from scipy.optimize import differential_evolution, rosen
 from sklearn.datasets import load_digits
@@ -54,18 +54,6 @@ def test_dask_delayed(cluster, pool):
 
     graph = means([draw(seed) for seed in range(30)])
     assert dask.compute(graph, scheduler=cluster) == dask.compute(graph, scheduler=pool)
-
-
-@pytest.fixture(scope="module")
-def url(tmp_path_factory):
-    """A node that stays."""
-    nodes = Nodes(tmp_path_factory.mktemp("node"), 1)
-    try:
-        url = nodes.leader()
-        eventually("the node has reported its classes", lambda: Cluster(url).status()["nodes"][0]["classes"])
-        yield url
-    finally:
-        nodes.end()
 
 
 def test_each_compute_of_dask_gives_a_warning_and_a_message_once(url, capsys):

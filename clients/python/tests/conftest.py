@@ -17,6 +17,7 @@ PATIENCE_S = 90
 PORTS = ("broker", "link", "pub", "clients", "workers")
 # Below the ports that the system gives to connections, which could take one while its node is down.
 FIRST_PORT = 11_000
+LEVEL_OF_WARNINGS = 4
 
 
 def eventually(what, ask):
@@ -98,6 +99,20 @@ def nodes(tmp_path_factory):
     nodes = Nodes(tmp_path_factory.mktemp("nodes"), 3)
     yield nodes
     nodes.end()
+
+
+@pytest.fixture(scope="module")
+def url(request, tmp_path_factory):
+    """A node for one file, with that file's `SLOTS`. It is never killed: after a loss, a cluster warns of less."""
+    nodes = Nodes(tmp_path_factory.mktemp("node"), 1, slots=getattr(request.module, "SLOTS", 4))
+    try:
+        url = nodes.leader()
+        status = Cluster(url).status
+        eventually("warnings are stored", lambda: status()["level"] >= LEVEL_OF_WARNINGS)
+        eventually("the node has reported its classes", lambda: status()["nodes"][0]["classes"])
+        yield url
+    finally:
+        nodes.end()
 
 
 @pytest.fixture

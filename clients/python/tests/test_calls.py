@@ -16,17 +16,8 @@ from conftest import PROGRAM, Nodes, eventually
 
 from understudy import Cluster, ClusterWarning, JobFailed, _chunks
 
-
-@pytest.fixture(scope="module")
-def url(tmp_path_factory):
-    """One slot, so that all calls go to the same interpreter."""
-    nodes = Nodes(tmp_path_factory.mktemp("node"), 1, slots=1)
-    try:
-        url = nodes.leader()
-        eventually("the node has reported its classes", lambda: Cluster(url).status()["nodes"][0]["classes"])
-        yield url
-    finally:
-        nodes.end()
+# One slot, so that all calls go to the same interpreter.
+SLOTS = 1
 
 
 @pytest.fixture

@@ -8,18 +8,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from conftest import Nodes
 
 from understudy import Cluster, JobFailed
 
-
-@pytest.fixture(scope="module")
-def url(tmp_path_factory):
-    nodes = Nodes(tmp_path_factory.mktemp("node"), 1, slots=2)
-    try:
-        yield nodes.leader()
-    finally:
-        nodes.end()
+SLOTS = 2
 
 
 @pytest.fixture

@@ -15,7 +15,6 @@ from pathlib import Path
 import joblib
 import numpy as np
 import pytest
-from conftest import Nodes, eventually
 from interrupts import cancel_as_advised, interrupted, open_jobs
 from sample_calls import RAN, Diverged, careless, fail, failing, unreadable
 from test_runner import other_packages  # noqa: F401
@@ -29,16 +28,7 @@ from understudy._receiving._results import unpickled
 from understudy._sending._parts import Call
 from understudy._worker._exceptions import classes_of
 
-
-@pytest.fixture(scope="module")
-def url(tmp_path_factory):
-    nodes = Nodes(tmp_path_factory.mktemp("node"), 1, slots=2)
-    try:
-        url = nodes.leader()
-        eventually("the node has reported its classes", lambda: Cluster(url).status()["nodes"][0]["classes"])
-        yield url
-    finally:
-        nodes.end()
+SLOTS = 2
 
 
 @pytest.fixture

@@ -7,23 +7,12 @@ from pathlib import Path
 
 import joblib
 import pytest
-from conftest import PROGRAM, Nodes, eventually
+from conftest import PROGRAM
 from wheels import pack_installed, write_wheel
 
 import understudy.joblib  # noqa: F401
 from understudy import Cluster, Invalid, JobFailed, _http, _packages
 from understudy._requirements import read_packages
-
-
-@pytest.fixture(scope="module")
-def url(tmp_path_factory):
-    nodes = Nodes(tmp_path_factory.mktemp("node"), 1)
-    try:
-        url = nodes.leader()
-        eventually("the node has reported its classes", lambda: Cluster(url).status()["nodes"][0]["classes"])
-        yield url
-    finally:
-        nodes.end()
 
 
 @pytest.fixture

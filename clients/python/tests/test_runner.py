@@ -14,7 +14,6 @@ import warnings
 from pathlib import Path
 
 import pytest
-from conftest import Nodes, eventually
 
 from understudy import Cluster, ClusterWarning, Invalid, _submission
 from understudy._job import recorded_output
@@ -24,18 +23,8 @@ from understudy._sending import _caller
 #: With `reuse`, and the `chunksize`.
 MODES = [(False, 1), (True, 1), (False, 2), (True, 2)]
 QUIET = "files-discarded,package-version"
-
-
-@pytest.fixture(scope="module")
-def url(tmp_path_factory):
-    """One slot, so that all calls go to the same interpreter."""
-    nodes = Nodes(tmp_path_factory.mktemp("node"), 1, slots=1)
-    try:
-        url = nodes.leader()
-        eventually("the node has reported its classes", lambda: Cluster(url).status()["nodes"][0]["classes"])
-        yield url
-    finally:
-        nodes.end()
+# One slot, so that all calls go to the same interpreter.
+SLOTS = 1
 
 
 @pytest.fixture(autouse=True)

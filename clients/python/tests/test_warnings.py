@@ -11,32 +11,17 @@ import warnings
 from pathlib import Path
 
 import pytest
-from conftest import PROGRAM, Nodes, eventually
+from conftest import PROGRAM, eventually
 
 from understudy import Cluster, ClusterWarning
 from understudy._warnings import Warner
 
 FOLDERS = json.loads((Path(__file__).parents[3] / "tests/input-warnings.json").read_text())
 #: The level of the cluster from which it stores warnings.
-LEVEL = 4
 RARELY = "0 0 29 2 *"
 #: A built-in class reads no file, and no node has this header.
 DOUBTFUL = {"class_": "echo", "files": {"data": b"1"}, "requires": {"site": "moon"}}
 CODES = ["files-ignored", "unsatisfiable"]
-
-
-@pytest.fixture(scope="module")
-def url(tmp_path_factory):
-    """A node of its own, because a cluster that has just lost a node calls no job unsatisfiable."""
-    nodes = Nodes(tmp_path_factory.mktemp("node"), 1)
-    try:
-        url = nodes.leader()
-        status = Cluster(url).status
-        eventually("warnings are stored", lambda: status()["level"] >= LEVEL)
-        eventually("the node has reported its classes", lambda: status()["nodes"][0]["classes"])
-        yield url
-    finally:
-        nodes.end()
 
 
 @pytest.fixture
