@@ -3,6 +3,7 @@
 use super::scene::*;
 use crate::limits::RUNS;
 use crate::{Ledger, LedgerBuilder};
+use alloc::vec::Vec;
 use protocol::runs::RunId;
 use protocol::{Boot, ClusterChange, Command, Member, NodeId};
 
@@ -47,16 +48,17 @@ fn runs_are_a_piece_of_the_snapshot_that_keeps_its_bytes() {
 fn the_runs_of_former_members_make_room() {
     let mut book = with_run_of_bert();
     let bert = book.ledger.member(BERT).unwrap().clone();
+    let mut commands = Vec::new();
     for number in 0..=RUNS as u64 {
         let id = NodeId(1_000 + number);
-        book.apply(Command::Configure(ClusterChange::Member(Member {
-            id,
-            name: "guest".into(),
-            ..bert.clone()
-        })));
-        record(&mut book, id, run(1, 1));
-        book.apply(Command::Configure(ClusterChange::Leave(id)));
+        let guest = Member { id, name: "guest".into(), ..bert.clone() };
+        commands.push(Command::Configure(ClusterChange::Member(guest)));
+        commands.push(Command::Configure(ClusterChange::Run { node: id, run: run(1, 1) }));
+        commands.push(Command::Configure(ClusterChange::Leave(id)));
     }
+    // One entry, because the whole ledger is checked after each.
+    book.apply_all(commands);
+    assert!(book.ledger.is_superseded(NodeId(1_000 + RUNS as u64), run(1, 2)));
     assert!(book.ledger.runs.len() <= RUNS);
     assert!(book.ledger.is_superseded(BERT, run(1, 8)));
 }
