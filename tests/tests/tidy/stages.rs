@@ -47,3 +47,13 @@ fn tests_get_a_fixed_seed() {
     let printed = run("tidy", "");
     assert!(printed.contains("cargo has the seed 1\n") && printed.ends_with("exit 0\n"), "{printed}");
 }
+
+#[test]
+fn a_stage_that_runs_ahead_fails_in_its_own_turn() {
+    // Only the Python tests ask cargo for the program and its load generator.
+    let printed = run("short-unit format short-python", "understudy-bench");
+    let (before, own) = printed.split_once("== short-python\n").expect(&printed);
+    assert!(!before.contains("FAIL"), "{printed}");
+    assert!(own.contains("a_test_of_understudy-bench"), "{printed}");
+    assert!(own.ends_with("scripts/test short-python\nexit 1\n"), "{printed}");
+}
