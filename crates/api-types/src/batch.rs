@@ -152,7 +152,7 @@ objects! {
         /// The round that a retry began.
         #[serde(skip_serializing_if = "is_default")]
         pub round: Option<u32>,
-        /// Why no present node could ever run one of the jobs.
+        /// Why no connected node could ever run one of the jobs.
         #[serde(skip_serializing_if = "is_default")]
         pub warning: Option<String>,
         /// One for each code, with the number of its jobs in the text.

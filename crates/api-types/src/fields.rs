@@ -70,7 +70,7 @@ requests! {
         memory: Option<Amount>,
         /// Amounts of the node's resources to reserve, by name, with up to three decimals.
         resources: BTreeMap<String, Amount>,
-        /// `wait` or `fail`: what happens if no present node could ever run the job. Default: `wait`.
+        /// `wait` or `fail`: what happens if no connected node could ever run the job. Default: `wait`.
         if_unsatisfiable: Option<String>,
         /// Start after this duration; not with `run_at`.
         delay: Option<String>,

@@ -82,7 +82,7 @@ objects! {
         pub result: Option<Outcome>,
         /// The revision of its last change.
         pub rev: String,
-        /// In the answer to a submission: why no present node could ever run the job.
+        /// In the answer to a submission: why no connected node could ever run the job.
         #[serde(skip_serializing_if = "is_default")]
         pub warning: Option<String>,
         /// What is probably not as the user meant it, of the request or of the job and its result.
@@ -282,7 +282,7 @@ objects! {
         ///
         /// Before the start: `held`, `scheduled`, `retry-pause`, `blocked`, `limit`, `no-leader`, `turn` (other jobs go first), `busy`
         /// (no node has room now), `unreported` (not all nodes have said what they offer).
-        /// If no present node could run it: `no-folder`, `other-folder`, `folder-closed`, `folder-hangs`, `file-missing`,
+        /// If no connected node could run it: `no-folder`, `other-folder`, `folder-closed`, `folder-hangs`, `file-missing`,
         /// `file-no-room`, or else `unsatisfiable`.
         /// On a node: `running`, `silent`, `installing` (its packages), `result-no-room`, `result-copying`, `result-not-copied`.
         /// After that: `ended`, `cached`.

@@ -151,7 +151,7 @@ parameters! {
     PRIORITY "priority" Number(0, 9), "Priority, 9 first"
     MAX_ATTEMPTS "max_attempts" Number(1, 1_000), "Attempts that may fail; 1 if it is not given"
     AT_MOST_ONCE "at_most_once" Flag, "No second attempt, even if the worker is lost"
-    IF_UNSATISFIABLE "if_unsatisfiable" Text, "`wait` or `fail` if no present node could run the job; `fail` if it is not given"
+    IF_UNSATISFIABLE "if_unsatisfiable" Text, "`wait` or `fail` if no connected node could run the job; `fail` if it is not given"
     FILES "files" Flag, "With the content of stored files; on if it is not given"
 }
 

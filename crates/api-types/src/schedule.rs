@@ -46,7 +46,7 @@ objects! {
         /// That name has the role `own`, so its programs get `isolated`, unless the cluster has accounts.
         #[serde(skip_serializing_if = "is_default")]
         pub submitter_is_isolated: bool,
-        /// Why no present node could run its job. Not in lists.
+        /// Why no connected node could run its job. Not in lists.
         #[serde(skip_serializing_if = "is_default")]
         pub warning: Option<String>,
         /// Those of the schedule, and of each job that it makes. In lists, only why it makes no progress.

@@ -14,7 +14,7 @@ impl From<protocol::Warning> for Warning {
 }
 
 impl Warning {
-    /// Says that no present node could run a job.
+    /// Says that no connected node could run a job.
     #[must_use]
     pub fn unsatisfiable(cause: WhyCode, text: String) -> Self {
         Self { cause: Some(cause.name().into()), ..WarningCode::Unsatisfiable.with(text).into() }

@@ -133,7 +133,7 @@ struct PlacementFlags {
     /// Python packages that the node installs with uv: a requirements file, or a script with a `# /// script` block
     #[arg(long, value_name = "FILE")]
     packages: Option<PathBuf>,
-    /// Fail at once if no present node could ever run the job
+    /// Fail at once if no connected node could ever run the job
     #[arg(long)]
     fail_if_unsatisfiable: bool,
 }

@@ -75,7 +75,7 @@ pub enum FailureReason {
     Expired,
     /// A job that it depends on did not end as required.
     Dependency,
-    /// No present node could run the job, and `if_unsatisfiable` is `fail`.
+    /// No connected node could run the job, and `if_unsatisfiable` is `fail`.
     Unsatisfiable,
     /// The results of other jobs that it needs are missing, deleted, in conflict or too many, or one of its
     /// secrets was removed.
