@@ -113,6 +113,9 @@ fn place(job: &Fields, members: &[Node]) -> String {
         text += &format!(" except {}", placement.exclude_nodes.join(", "));
     }
     if let Some(id) = &placement.workdir_id {
+        if !names.is_empty() && placement.nodes.is_empty() {
+            text += " or any node that shares its folder";
+        }
         text += &format!(", in the folder of the machine {}", id.host);
     }
     if job.contains_key("requires") {
@@ -176,7 +179,10 @@ mod tests {
     #[test]
     fn the_nodes_of_a_job_and_of_steps_are_named() {
         let job = Schedule { job: Some(bound_to("a")), ..Schedule::default() };
-        assert_eq!(sentences(&job, &members()), ["Runs on a (down), in the folder of the machine db."]);
+        assert_eq!(
+            sentences(&job, &members()),
+            ["Runs on a (down) or any node that shares its folder, in the folder of the machine db."]
+        );
         let steps = json!({"steps": [{"name": "x"}, {"name": "y", "nodes": ["b", "c"]}, {"name": "z"}]});
         let pipeline = Schedule { pipeline: steps.as_object().cloned(), ..Schedule::default() };
         assert_eq!(

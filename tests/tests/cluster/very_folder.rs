@@ -150,7 +150,7 @@ fn uses_all_machines(person: &Person<'_>) {
 
 async fn a_schedule_keeps_its_folder(person: &Person<'_>, other: &Person<'_>) {
     let added = person.must("understudy schedule add @yearly --timezone UTC --name nightly -- true");
-    assert!(added.contains("it runs on a.example, and waits while that node is down"), "{added}");
+    assert!(added.contains("it runs on a.example or any node that shares this folder, and waits"), "{added}");
     person.must("cd ..; mv code old; mkdir -m 777 code");
     // The binding outlasts a mistake that no node fits.
     other.must("understudy schedule edit nightly --cpu 640; understudy schedule edit nightly --unset cpu");

@@ -62,10 +62,13 @@ pub(crate) fn binding_text(schedule: &Schedule) -> Option<String> {
         return Some(safe(&text));
     }
     let names: Vec<&str> = id.holders.iter().map(|holder| holder.node.as_str()).collect();
+    // The holders are only the known ones: a node cannot look into a private home folder, although the job's account can.
     let nodes = match names.as_slice() {
-        [] => "the nodes that have it, and waits while they are down".to_string(),
-        [only] => format!("{only}, and waits while that node is down"),
-        all => format!("{}, and waits while all of them are down", all.join(", ")),
+        [] => "the nodes that have it".to_string(),
+        known => format!("{} or any node that shares this folder", known.join(", ")),
     };
-    Some(safe(&format!("  bound to the folder {path} of {}: it runs on {nodes}", id.host)))
+    let host = &id.host;
+    Some(safe(&format!(
+        "  bound to the folder {path} of {host}: it runs on {nodes}, and waits while they are down"
+    )))
 }
