@@ -168,7 +168,8 @@ async fn not_started(client: &Client, job: &Job) -> Vec<u32> {
 }
 
 fn print(job: &Job, not_started: &[u32]) -> Result<(), Failure> {
-    let result = job.result.as_ref();
+    // Until its program has stopped, a cancelled job has an empty result, which would read as a loss.
+    let result = job.result.as_ref().filter(|_| !job.is_stopping());
     let labels =
         job.labels.iter().filter(|(name, _)| *name != "name").map(|(name, value)| format!("{name}={value}"));
     output::details([
@@ -181,7 +182,7 @@ fn print(job: &Job, not_started: &[u32]) -> Result<(), Failure> {
         ("runs in", cell(job.workdir.as_ref())),
         ("packages", cell(job.packages.as_ref())),
         ("files from", job.files_from.join(", ")),
-        ("state", format!("{}{}", job.state, if job.held { " (held)" } else { "" })),
+        ("state", state(job)),
         ("priority", cell(Some(job.priority).filter(|priority| *priority != DEFAULT_PRIORITY))),
         ("reason", cell(job.reason.as_ref())),
         ("why", cell(job.text.as_ref())),
@@ -220,6 +221,13 @@ fn print(job: &Job, not_started: &[u32]) -> Result<(), Failure> {
     print_tail("output ends with:", printed.as_deref())?;
     warnings::print(&job.warnings);
     Ok(())
+}
+
+fn state(job: &Job) -> String {
+    if job.is_stopping() {
+        return format!("{} (its node has not reported the end of its program yet)", job.state);
+    }
+    format!("{}{}", job.state, if job.held { " (held)" } else { "" })
 }
 
 /// The flag that sets this memory limit.
@@ -276,6 +284,16 @@ mod tests {
     use serde_json::{from_value, json};
 
     use super::*;
+
+    #[test]
+    fn a_cancelled_job_says_so_while_its_program_may_still_run() {
+        let shown = |finished_at: Option<&str>| {
+            let attempts = json!([{"number": 1, "state": "cancelled", "finished_at": finished_at}]);
+            state(&from_value(json!({"state": "cancelled", "attempts": attempts})).unwrap())
+        };
+        assert_eq!(shown(None), "cancelled (its node has not reported the end of its program yet)");
+        assert_eq!(shown(Some("2027-01-04T12:00:00Z")), "cancelled");
+    }
 
     #[test]
     fn an_ended_job_shows_the_loads_of_each_choice_and_only_what_has_started_ran() {
