@@ -86,7 +86,7 @@ pub(crate) async fn list(client: &Client, flags: &JobsFlags) -> Outcome {
 const STATE_COLUMN: usize = 4;
 
 /// The rows of the table. Only a terminal gets numbers or short ids, and items behind the names. The user is left out if these are all
-/// jobs of the table, and it is the same for all.
+/// jobs of the table, and it is the same for all. A terminal also gets a single user who is somebody else.
 fn rows(jobs: &[Job], now: Timestamp, is_terminal: bool, is_whole: bool) -> Vec<Vec<String>> {
     let mut rows = vec![row!["ID", "NAME", "CLASS", "COMMAND", "STATE", "NODE", "DURATION", "AGE", "USER"]];
     let time = |text: Option<&String>| text?.parse::<Timestamp>().ok();
@@ -107,7 +107,9 @@ fn rows(jobs: &[Job], now: Timestamp, is_terminal: bool, is_whole: bool) -> Vec<
         ]);
     }
     let users: BTreeSet<&String> = jobs.iter().map(|job| &job.user).filter(|user| !user.is_empty()).collect();
-    if is_whole && users.len() < 2 {
+    let own_name = crate::submission::client_fields::user_or_account();
+    let shows_other = is_terminal && users.iter().any(|user| **user != own_name);
+    if is_whole && users.len() < 2 && !shows_other {
         rows.iter_mut().for_each(|row| drop(row.pop()));
     }
     rows
@@ -269,5 +271,17 @@ mod tests {
         Q3GE9ZV6  -         echo   -                     queued      -     -         1s
         ");
         assert_eq!(rows(&response, now, false, true)[1][..2], ["01MAF0VFY5VSTZSYG6Q3GE9ZV5", "frame"]);
+    }
+
+    #[test]
+    fn a_terminal_names_the_user_if_all_jobs_are_of_somebody_else() {
+        let has_user = |user: String, is_terminal| {
+            let table = rows(&[Job { user, ..Job::default() }], Timestamp::UNIX_EPOCH, is_terminal, true);
+            table[0].contains(&"USER".to_string())
+        };
+        let own_name = crate::submission::client_fields::user_or_account();
+        assert!(has_user(format!("not-{own_name}"), true));
+        assert!(!has_user(format!("not-{own_name}"), false));
+        assert!(!has_user(own_name, true));
     }
 }
