@@ -119,6 +119,7 @@ async fn a_restore_names_who_and_what_returns_and_up_asks_before_jobs_run() {
     asked.shows("code 1").await;
     let looking = type_in(&admin, &format!("{up} --slots 0"));
     let shown = looking.shows("Ctrl-C ends everything").await;
+    assert!(shown.contains("every user of this machine can read"), "{shown}");
     for text in [format!("curl http://127.0.0.1:{}/stop", up_ports.base() + 1), "no job runs".to_string()] {
         assert!(shown.contains(&text), "{text}: {shown}");
     }

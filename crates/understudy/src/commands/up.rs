@@ -177,6 +177,7 @@ pub(crate) async fn with_cluster(
     let prepare = || restore::prepare(flags.restore.as_deref(), cluster_dir.path(), &plan);
     let prepared = std::thread::scope(|scope| scope.spawn(prepare).join());
     let restored_work = prepared.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+    restore::warn_if_open(flags);
     let mut stop_signals = StopSignals::listen()?;
     if let Some(work) = restored_work {
         work.confirm(!flags.yes, &mut stop_signals).await?;

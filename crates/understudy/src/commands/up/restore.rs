@@ -6,8 +6,8 @@ use client_cli::exit::Failure;
 use client_cli::output::{self, quoted};
 use client_cli::terminal::question;
 
-use super::StopSignals;
 use super::plan::{Plan, key_files};
+use super::{StopSignals, UpFlags};
 use crate::commands::maintenance::restore::{continuing_work, describe, into_folder};
 use crate::commands::maintenance::secrets_key;
 
@@ -80,6 +80,15 @@ pub(super) fn prepare(
     take_secrets_key(backup, dir, &data)?;
     let counts = continuing_work(&summary).filter(|_| plan.has_slots);
     Ok(counts.map(|counts| RestoredWork { counts, data, is_new_folder }))
+}
+
+/// The backup may be that of a cluster with tokens, which `up` does not ask for by default.
+pub(super) fn warn_if_open(flags: &UpFlags) {
+    if flags.restore.is_some() && flags.token_file.is_none() {
+        output::print_notice(
+            "warning: without a token, every user of this machine can read the jobs of the backup; --token-file sets one",
+        );
+    }
 }
 
 /// A key that the user has put into the new folder stays.
