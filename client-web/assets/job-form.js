@@ -20,11 +20,14 @@
   // An edited job is no draft of the next new one. Nor is an accepted batch, which would repeat that one too.
   let hasSentBatch = false;
   const keep = () => isEdit || hasSentBatch || sessionStorage.setItem("form", JSON.stringify(fields()));
+  // The draft of an accepted job is only for Back and a reload. A new form would carry its files and limits into another job.
+  const markAsSent = (isSent) => (isSent ? sessionStorage.setItem("form-sent", "1") : sessionStorage.removeItem("form-sent"));
   // The same example as the server's: Python that sleeps 10 to 60 s and prints a sum.
   const upTo = (most) => crypto.getRandomValues(new Uint16Array(1))[0] % (most + 1);
   const fill = () => {
     form.elements.example.value = "import time\n\ntime.sleep(" + (10 + upTo(50)) + ")\nprint(" + upTo(999) + " + " + upTo(999) + ")\n";
     form.elements.key.value = random();
+    markAsSent(false);
     keep();
     say(["The example is generated: review it, then press Send payload."]);
   };
@@ -46,6 +49,7 @@
   };
   const accepted = async (job, isExample) => {
     if (job.page) { batchAccepted(job); return; }
+    if (!isEdit) markAsSent(true);
     const others = job.others || [];
     if (!job.warning && !others.length && !by("main").dataset.page) { keep(); location.assign("/jobs/" + job.id); return; }
     understudy.resume();
@@ -177,7 +181,9 @@
   };
 
   // Back, a reload and More options give the form as it was. A job to edit, or a refused one, comes from the server.
-  const draft = form.hasAttribute("data-given") ? [] : JSON.parse(sessionStorage.getItem("form") || "[]");
+  const isNewVisit = performance.getEntriesByType("navigation")[0]?.type === "navigate";
+  const startsEmpty = form.hasAttribute("data-given") || (isNewVisit && sessionStorage.getItem("form-sent"));
+  const draft = startsEmpty ? [] : JSON.parse(sessionStorage.getItem("form") || "[]");
   // The short form would submit the placeholders as they are.
   const fitsDraft = form.elements.repeat || !(Object.fromEntries(draft).repeat in EXAMPLES);
   for (const [name, value] of fitsDraft ? draft : []) {
@@ -188,7 +194,8 @@
     else field.value = value;
     if (value !== "" && field.closest?.("details")) field.closest("details").open = true;
   }
-  form.addEventListener("input", () => { hasSentBatch = false; keep(); });
+  form.addEventListener("input", () => { hasSentBatch = false; if (!isEdit) markAsSent(false); keep(); });
+  form.querySelector('a[href="/jobs/new"]')?.addEventListener("click", () => { markAsSent(false); keep(); });
   form.addEventListener("input", previewSoon);
   previewSoon();
   form.addEventListener("submit", (event) => {

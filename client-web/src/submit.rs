@@ -30,6 +30,8 @@ pub(crate) struct FormPart {
     classes: BTreeSet<String>,
     /// Fields of the edited job that the form does not show.
     kept: Vec<String>,
+    /// The line or the parameters that the edited job was made of.
+    item: Option<String>,
     preview: Preview,
     error: Option<String>,
     /// Whether only class and payload are shown.
@@ -59,6 +61,7 @@ impl FormPart {
             form: JobForm { key, class, ..form },
             classes: frame.status.nodes.iter().flat_map(|node| node.classes.iter().cloned()).collect(),
             kept: Vec::new(),
+            item: None,
             preview: Preview::default(),
             error: None,
             is_short: false,
@@ -119,8 +122,9 @@ async fn show(api: &Api, form: JobForm, old: Option<JobFields>, error: Option<St
     let edited = old.as_ref().map(|old| (form.copy.clone(), name(old)));
     let is_given = !form.class.is_empty() || error.is_some();
     let kept = old.as_ref().map(fields::kept).unwrap_or_default();
+    let item = old.and_then(|old| Job { labels: old.labels, ..Job::default() }.item());
     let preview = if form.act == "preview" { Preview::of(&form).await } else { Preview::default() };
-    let form = FormPart { kept, preview, error, is_page: true, is_given, ..FormPart::of(&frame, form) };
+    let form = FormPart { kept, item, preview, error, is_page: true, is_given, ..FormPart::of(&frame, form) };
     rendered(&FormPage { frame, form, edited })
 }
 

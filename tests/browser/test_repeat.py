@@ -110,6 +110,31 @@ class Repeat(BrowserTest):
         self.press(page, "Submit job")
         page.wait_for_url(re.compile("/jobs/[0-9A-Z]{26}$"))
 
+    def test_the_edit_of_a_job_names_the_parameters_that_its_batch_shows(self):
+        page = self.form("Grid", "temp=32O\nbar=5", "echo {temp} {bar}")
+        self.press(page)
+        page.wait_for_url(BATCH_PAGE)
+        (job,) = self.api(f"/jobs?batch={page.url[-26:]}")["items"]
+        page.goto(f"{self.url}/jobs/new?from={job['id']}")
+        expect(page.locator("#item")).to_contain_text("temp=32O bar=5")
+
+    def test_a_new_form_has_nothing_of_an_accepted_job_whose_file_can_be_downloaded(self):
+        page = self.page()
+        page.goto(self.url + "/jobs/new")
+        page.fill("#payload", "echo word >'my words.out'")
+        page.get_by_text("Arguments, input and files").click()
+        page.fill("#f-outputs", "my words.out")
+        self.press(page, "Submit job")
+        with page.expect_download() as download:
+            page.locator("#one-file").click()
+        self.assertEqual(download.value.suggested_filename, "my words.out")
+        self.assertEqual(download.value.path().read_text(), "word\n")
+        page.go_back()
+        expect(page.locator("#f-outputs")).to_have_value("my words.out")
+        page.goto(self.url + "/jobs#new")
+        expect(page.locator("dialog[data-modal]")).to_be_visible()
+        self.assertEqual((page.input_value("#payload"), page.input_value("#f-outputs")), ("", ""))
+
     def test_nodes_variables_and_secrets_reach_the_job_and_can_be_edited(self):
         subprocess.run(
             [PROGRAM, "--server", self.url, "secret", "set", "FORM_KEY"],
