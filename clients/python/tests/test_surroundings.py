@@ -18,18 +18,18 @@ from understudy import Cluster, JobFields, Unauthorized, Unavailable, _packages
 ROOT = Path(__file__).parents[3]
 
 
-def test_the_example_of_the_readme_runs_in_a_fresh_notebook(cluster, nodes, monkeypatch):
+def test_the_first_example_of_the_manual_runs_in_a_fresh_notebook(cluster, nodes, monkeypatch):
     monkeypatch.setenv("UNDERSTUDY_SERVER", ",".join([nodes.leader(), *nodes.urls]))
     cluster.submit("true")
     cells = [
-        re.search(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)[1],
+        re.search(r"```python\n(.*?)```", (ROOT / "docs/python.md").read_text(), re.DOTALL)[1],
         "from dataclasses import dataclass\n%time UNIT = 2\n@dataclass\nclass Circle:\n    radius: float",
         "def size(circle):\n    return round(3.14 * square(circle.radius * UNIT))",
         "job = Cluster().submit(size, Circle(1))\nprint(await job)\njob",
     ]
     notebook = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(cell) for cell in cells])
     first, *_, last = nbclient.execute(notebook, timeout=90).cells
-    assert "".join(output.text for output in first.outputs).startswith("[0, 1, 4, 9, 16]")
+    assert "".join(output.text for output in first.outputs).startswith("42\n[0, 1, 4, 9, 16]")
     assert last.outputs[0].text.startswith("13") and "size: succeeded on n" in last.outputs[-1].data["text/html"]
 
 
