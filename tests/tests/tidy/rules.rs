@@ -451,6 +451,8 @@ fn the_readme_asks_for_the_compiler_the_workspace_asks_for() {
     let version = manifest.split("rust-version = \"").nth(1).and_then(|rest| rest.split('"').next());
     let version = version.expect("the workspace names its compiler");
     assert!(read(&root().join("README.md")).contains(&format!("Rust {version} or newer")), "{version}");
+    let ci = read(&root().join(".ci/in-debian"));
+    assert!(ci.contains(&format!("image=rust:{version}.")), "CI does not build with Rust {version}");
 }
 
 #[test]
