@@ -1,5 +1,6 @@
 //! `job`, `why` and `output`: show single jobs.
 
+use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use api_types::{Answer, Attempt, Job, NodeLoad, Outcome as JobOutcome, Placement, Why};
@@ -169,7 +170,9 @@ async fn not_started(client: &Client, job: &Job) -> Vec<u32> {
 
 fn print(job: &Job, not_started: &[u32]) -> Result<(), Failure> {
     // Until its program has stopped, a cancelled job has an empty result, which would read as a loss.
-    let result = job.result.as_ref().filter(|_| !job.is_stopping());
+    // Only a terminal is told, because scripts may compare the state.
+    let is_stopping = job.is_stopping() && std::io::stdout().is_terminal();
+    let result = job.result.as_ref().filter(|_| !is_stopping);
     let labels =
         job.labels.iter().filter(|(name, _)| *name != "name").map(|(name, value)| format!("{name}={value}"));
     output::details([
@@ -182,7 +185,7 @@ fn print(job: &Job, not_started: &[u32]) -> Result<(), Failure> {
         ("runs in", cell(job.workdir.as_ref())),
         ("packages", cell(job.packages.as_ref())),
         ("files from", job.files_from.join(", ")),
-        ("state", state(job)),
+        ("state", state(job, is_stopping)),
         ("priority", cell(Some(job.priority).filter(|priority| *priority != DEFAULT_PRIORITY))),
         ("reason", cell(job.reason.as_ref())),
         ("why", cell(job.text.as_ref())),
@@ -223,8 +226,8 @@ fn print(job: &Job, not_started: &[u32]) -> Result<(), Failure> {
     Ok(())
 }
 
-fn state(job: &Job) -> String {
-    if job.is_stopping() {
+fn state(job: &Job, is_stopping: bool) -> String {
+    if is_stopping {
         return format!("{} (its node has not reported the end of its program yet)", job.state);
     }
     format!("{}{}", job.state, if job.held { " (held)" } else { "" })
@@ -289,7 +292,8 @@ mod tests {
     fn a_cancelled_job_says_so_while_its_program_may_still_run() {
         let shown = |finished_at: Option<&str>| {
             let attempts = json!([{"number": 1, "state": "cancelled", "finished_at": finished_at}]);
-            state(&from_value(json!({"state": "cancelled", "attempts": attempts})).unwrap())
+            let job: Job = from_value(json!({"state": "cancelled", "attempts": attempts})).unwrap();
+            state(&job, job.is_stopping())
         };
         assert_eq!(shown(None), "cancelled (its node has not reported the end of its program yet)");
         assert_eq!(shown(Some("2027-01-04T12:00:00Z")), "cancelled");
