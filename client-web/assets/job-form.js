@@ -182,8 +182,8 @@
 
   // Back, a reload and More options give the form as it was. A job to edit, or a refused one, comes from the server.
   const isNewVisit = performance.getEntriesByType("navigation")[0]?.type === "navigate";
-  const startsEmpty = form.hasAttribute("data-given") || (isNewVisit && sessionStorage.getItem("form-sent"));
-  const draft = startsEmpty ? [] : JSON.parse(sessionStorage.getItem("form") || "[]");
+  if (isNewVisit && sessionStorage.getItem("form-sent")) sessionStorage.removeItem("form");
+  const draft = form.hasAttribute("data-given") ? [] : JSON.parse(sessionStorage.getItem("form") || "[]");
   // The short form would submit the placeholders as they are.
   const fitsDraft = form.elements.repeat || !(Object.fromEntries(draft).repeat in EXAMPLES);
   for (const [name, value] of fitsDraft ? draft : []) {
@@ -209,7 +209,11 @@
   // Without a script the sheet is opened by its address. As a modal dialog it keeps the focus, and Escape closes it.
   const sheet = form.closest("dialog");
   if (!sheet) return;
-  const open = () => { sheet.showModal(); form.elements.class.focus(); };
+  const open = () => {
+    if (sessionStorage.getItem("form-sent")) { form.reset(); choose(); warn(""); say([]); }
+    sheet.showModal();
+    form.elements.class.focus();
+  };
   sheet.dataset.modal = "true";
   document.querySelectorAll('a[href="#new"]').forEach((link) => link.addEventListener("click", (event) => { event.preventDefault(); open(); }));
   sheet.querySelector('a[href="#main"]').addEventListener("click", (event) => { event.preventDefault(); sheet.close(); });

@@ -134,6 +134,15 @@ class Repeat(BrowserTest):
         page.goto(self.url + "/jobs#new")
         expect(page.locator("dialog[data-modal]")).to_be_visible()
         self.assertEqual((page.input_value("#payload"), page.input_value("#f-outputs")), ("", ""))
+        page.reload()
+        expect(page.locator("dialog[data-modal]")).to_be_visible()
+        expect(page.locator("#f-outputs")).to_have_value("")
+        page.fill("#payload", "true")
+        self.press(page, "Submit job")
+        expect(page.locator("#told")).to_contain_text("is accepted")
+        page.keyboard.press("Escape")
+        page.locator('a[href="#new"]').first.click()
+        expect(page.locator("#payload")).to_have_value("")
 
     def test_nodes_variables_and_secrets_reach_the_job_and_can_be_edited(self):
         subprocess.run(
