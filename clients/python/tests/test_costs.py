@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from test_runner import imported, own_folder, url, write  # noqa: F401
+from test_runner import SLOTS, imported, own_folder, write  # noqa: F401
 
 from understudy import Cluster
 from understudy._receiving import _feedback

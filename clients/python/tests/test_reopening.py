@@ -6,7 +6,7 @@
 from pathlib import Path
 
 import pytest
-from test_runner import imported, own_folder, url  # noqa: F401
+from test_runner import SLOTS, imported, own_folder  # noqa: F401
 
 from understudy import Cluster, NotFound, UnreadableResult, _reopening, _submission
 

@@ -18,7 +18,7 @@ import joblib
 import numpy as np
 import pytest
 from conftest import PROGRAM, Nodes
-from test_runner import imported, own_folder, url  # noqa: F401
+from test_runner import SLOTS, imported, own_folder  # noqa: F401
 
 from understudy import Cluster
 from understudy._worker._messages import Word
