@@ -1,8 +1,5 @@
 """What a call pays for. These tests count, and take no times."""
 
-# The fixtures are imported.
-# ruff: noqa: F811
-
 import importlib.util
 import json
 import mmap

@@ -1,8 +1,5 @@
 """The top of a function's module: seeds, helpers, exit handlers and limits."""
 
-# The fixtures are imported.
-# ruff: noqa: F811
-
 from pathlib import Path
 
 import pytest

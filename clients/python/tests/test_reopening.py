@@ -1,8 +1,5 @@
 """Another `Cluster` gets the results of a batch."""
 
-# The fixtures are imported.
-# ruff: noqa: F811
-
 from pathlib import Path
 
 import pytest

@@ -1,8 +1,5 @@
 """The short form of a call and its value, which pages and commands show."""
 
-# The fixtures are imported.
-# ruff: noqa: F811
-
 import base64
 import csv
 import functools
