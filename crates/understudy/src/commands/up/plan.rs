@@ -251,9 +251,17 @@ fn has_slots(flags: &UpFlags) -> bool {
     if let Some(slots) = flags.slots {
         return slots > 0;
     }
+    settings_file(flags).get("worker.slots").and_then(toml::Value::as_integer) != Some(0)
+}
+
+/// Whether the nodes ask for a token.
+pub(super) fn has_token(flags: &UpFlags) -> bool {
+    flags.token_file.is_some() || settings_file(flags).get("http.token_file").is_some()
+}
+
+fn settings_file(flags: &UpFlags) -> SettingsFile {
     // The nodes report a file that cannot be read.
-    let file = flags.config.as_deref().and_then(|file| SettingsFile::read(file).ok()).unwrap_or_default();
-    file.get("worker.slots").and_then(toml::Value::as_integer) != Some(0)
+    flags.config.as_deref().and_then(|file| SettingsFile::read(file).ok()).unwrap_or_default()
 }
 
 /// The files with the cluster key and with the key of secrets.

@@ -6,7 +6,7 @@ use client_cli::exit::Failure;
 use client_cli::output::{self, quoted};
 use client_cli::terminal::question;
 
-use super::plan::{Plan, key_files};
+use super::plan::{Plan, has_token, key_files};
 use super::{StopSignals, UpFlags};
 use crate::commands::maintenance::restore::{continuing_work, describe, into_folder};
 use crate::commands::maintenance::secrets_key;
@@ -84,7 +84,7 @@ pub(super) fn prepare(
 
 /// The backup may be that of a cluster with tokens, which `up` does not ask for by default.
 pub(super) fn warn_if_open(flags: &UpFlags) {
-    if flags.restore.is_some() && flags.token_file.is_none() {
+    if flags.restore.is_some() && !has_token(flags) {
         output::print_notice(
             "warning: without a token, every user of this machine can read the jobs of the backup; --token-file sets one",
         );
