@@ -11,17 +11,23 @@ for word in $FAILING; do
   case " $* " in *" $word "*) echo "        FAIL [   0.010s] (1/3) a_test_of_$word"; exit 1 ;; esac
 done
 echo "test result: ok. 3 passed; cargo has the seed $PROPTEST_RNG_SEED"
+echo "cargo $*" >&2
 "#;
+
+/// As on a machine that has libzmq.
+const GCC: &str = "#!/bin/sh\necho /usr/lib/libzmq.so.5\n";
 
 /// Returns what the script prints, and its exit code as the last line.
 fn run(stages: &str, failing: &str) -> String {
     let folder = tempfile::tempdir().expect("a folder");
-    let cargo = folder.path().join("cargo");
-    std::fs::write(&cargo, CARGO).expect("a program");
-    std::fs::set_permissions(&cargo, PermissionsExt::from_mode(0o755)).expect("its mode");
+    for (name, script) in [("cargo", CARGO), ("gcc", GCC)] {
+        let file = folder.path().join(name);
+        std::fs::write(&file, script).expect("a program");
+        std::fs::set_permissions(&file, PermissionsExt::from_mode(0o755)).expect("its mode");
+    }
     let mut bash = without_settings("bash");
     bash.arg("-c").arg(format!("PATH=$0:$PATH scripts/test {stages} 2>&1; echo exit $?")).arg(folder.path());
-    bash.current_dir(root()).env("FAILING", failing).env_remove("PROPTEST_RNG_SEED");
+    bash.current_dir(root()).env("FAILING", failing).env_remove("PROPTEST_RNG_SEED").env_remove("LIBZMQ");
     String::from_utf8(bash.output().expect("bash runs").stdout).expect("text")
 }
 
@@ -46,6 +52,18 @@ fn no_test_runs_after_a_failed_build() {
 fn tests_get_a_fixed_seed() {
     let printed = run("tidy", "");
     assert!(printed.contains("cargo has the seed 1\n") && printed.ends_with("exit 0\n"), "{printed}");
+}
+
+#[test]
+fn only_a_run_of_short_stages_links_an_installed_libzmq() {
+    for (stages, is_installed) in [("build tidy", true), ("build tidy lint", false)] {
+        let printed = run(stages, "");
+        let builds: Vec<&str> = printed.lines().filter(|line| line.contains("--workspace")).collect();
+        assert!(builds.len() >= 2, "{printed}");
+        for build in builds {
+            assert_eq!(build.contains("libzmq.so.5"), is_installed, "{printed}");
+        }
+    }
 }
 
 #[test]
