@@ -67,6 +67,15 @@ fn only_a_run_of_short_stages_links_an_installed_libzmq() {
 }
 
 #[test]
+fn a_failed_stage_is_repeated_with_the_same_libzmq() {
+    let printed = run("lint tidy", "tidy");
+    assert!(
+        printed.contains("to repeat: LIBZMQ=bundled PROPTEST_RNG_SEED=1 scripts/test tidy\n"),
+        "{printed}"
+    );
+}
+
+#[test]
 fn a_stage_that_runs_ahead_fails_in_its_own_turn() {
     // Only the Python tests ask cargo for the program and its load generator.
     let printed = run("short-unit format short-python", "understudy-bench");
