@@ -1,6 +1,7 @@
 //! The program and the Python client of the last release beside those of this version. `scripts/test last-release` builds them.
 
 mod ledgers;
+mod selection;
 
 use std::path::PathBuf;
 
