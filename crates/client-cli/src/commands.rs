@@ -1,15 +1,22 @@
 //! The subcommands that ask a cluster, and how each of them begins and ends.
 
+pub mod cluster;
+pub mod jobs;
+mod list;
+pub mod people;
+mod pipeline;
+pub(crate) mod schedule;
+pub mod slurm;
+
 use clap::{Args, Subcommand};
 
-use crate::client::{Client, ClientFlags};
-use crate::cluster::{alert, disk, drain, logs, nodes, restart, say, status, top, usage, verify};
-use crate::exit::{Exit, Failure, Outcome};
-use crate::jobs::{
-    self, adjust, batch, exec, job, pipeline, retry, run, schedule, selection, submit, wait, webhook,
-};
-use crate::people::{accounts, invite, secret};
-use crate::{interrupt, notes};
+use crate::commands::cluster::{alert, disk, drain, logs, nodes, restart, say, status, top, usage, verify};
+use crate::commands::jobs::{adjust, batch, exec, job, retry, run, submit, wait, webhook};
+use crate::commands::people::{accounts, invite, secret};
+use crate::requests::client::{Client, ClientFlags};
+use crate::selection;
+use crate::terminal::exit::{Exit, Failure, Outcome};
+use crate::terminal::{interrupt, notes};
 
 /// Commands that send requests to a running cluster.
 #[derive(Debug, Subcommand)]

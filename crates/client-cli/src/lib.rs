@@ -4,23 +4,14 @@
 //! **May not touch:** any package of the server, so that a change there does not compile this one again.
 #![expect(missing_docs, reason = "only the program uses this package")]
 
-mod account_login;
-pub mod client;
-pub mod cluster;
-mod commands;
-pub mod exit;
-pub mod interrupt;
-pub mod jobs;
-pub mod logins;
-pub mod lookup;
-pub mod notes;
-pub mod output;
-pub mod people;
-pub mod similar_names;
-pub mod slurm;
+pub mod commands;
+pub mod pipeline;
+pub mod requests;
+pub mod results;
+pub mod selection;
 pub mod submission;
 pub mod terminal;
-pub mod warnings;
-pub mod yaml;
 
 pub use commands::{ClientCommand, block_on, run, with_client};
+pub use requests::{client, logins};
+pub use terminal::{exit, interrupt, notes, output, similar_names, warnings};

@@ -13,8 +13,8 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use client_cli::ClientCommand;
 use client_cli::client::ClientFlags;
+use client_cli::commands::people::login;
 use client_cli::exit::Failure;
-use client_cli::people::login;
 use client_cli::submission::{cache, script_name};
 
 use crate::commands::maintenance::demo::DemoFlags;

@@ -12,7 +12,7 @@
 //!                ├─▶ run, submit, status … ──▶ client_cli (HTTP) ──▶ any node
 //!                ├─▶ bench ──▶ bench::run                           measures, then ends
 //!                └─▶ simulate ──▶ simulator;  keeper, chunk-runner, starter, runner ──▶ executor
-//!   links named sbatch, squeue … ──▶ client_cli::slurm;  the link named docker ──▶ executor
+//!   links named sbatch, squeue … ──▶ client_cli::commands::slurm;  the link named docker ──▶ executor
 //! ```
 //!
 //! **Decides:** arguments, settings, which server to ask.
@@ -27,9 +27,9 @@ mod settings;
 use std::process::ExitCode;
 
 use client_cli::client::{self, ClientFlags};
-use client_cli::cluster::restart::RestartFlags;
+use client_cli::commands::cluster::restart::RestartFlags;
+use client_cli::commands::people::login;
 use client_cli::exit::{Exit, Failure, Outcome};
-use client_cli::people::login;
 use client_cli::{ClientCommand, block_on, interrupt, logins, notes, output, with_client};
 
 use cli::{Cli, Command};
@@ -52,7 +52,7 @@ fn main() -> ExitCode {
         return executor::supervisor::chunk::main(std::env::args_os().skip(2));
     }
     system::name_lookup::use_built_in_sources();
-    if let Some(exit) = client_cli::slurm::run_if_called() {
+    if let Some(exit) = client_cli::commands::slurm::run_if_called() {
         return exit.into();
     }
     // The starter is root, so nothing before this line may do more than look at the arguments.

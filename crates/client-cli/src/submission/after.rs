@@ -6,10 +6,10 @@ use api_types::{Job, JobFields, ParentFields, SourceFields};
 use clap::Args;
 use protocol::{JobId, WantedEnd};
 
-use crate::client::Client;
-use crate::exit::{Exit, Failure};
-use crate::jobs::chunks;
-use crate::lookup::{self, JobRef, batch};
+use crate::requests::client::Client;
+use crate::results::chunks;
+use crate::selection::lookup::{self, JobRef, batch};
+use crate::terminal::exit::{Exit, Failure};
 
 /// The jobs that a new one starts after.
 #[derive(Debug, Default, Args)]
@@ -90,7 +90,10 @@ impl AfterFlags {
             let parsed = lookup::parse_id(&id)?;
             if chunks::is_chunked(client, parsed).await? || chunks::find(client, parsed).await?.is_some() {
                 let text = "was submitted with --chunk, so its files are not where a job expects them; submit it without, or fetch them by output --files";
-                return Err(Failure::usage(format!("--input-from {}: {text}", crate::output::safe(source))));
+                return Err(Failure::usage(format!(
+                    "--input-from {}: {text}",
+                    crate::terminal::output::safe(source)
+                )));
             }
             job.input_from.push(SourceFields { job: id, pattern: pattern.clone() });
         }

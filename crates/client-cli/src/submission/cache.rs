@@ -6,7 +6,7 @@ use api_types::Job;
 use clap::{Arg, Args, Command};
 use serde_json::{Value, json};
 
-use crate::output;
+use crate::terminal::output;
 
 /// The flag, as typed.
 const FLAG: &str = "--cache";

@@ -10,7 +10,7 @@ use protocol::{file_metadata, workdir_id};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::client::{Client, CopyWait};
+use crate::requests::client::{Client, CopyWait};
 
 /// The answer to a batch may take a second longer for so many stored files, whose copies the node has to confirm.
 const FILES_A_SECOND: u64 = 100;
@@ -70,7 +70,8 @@ pub(crate) async fn send_as<'a, T: DeserializeOwned>(
     let post = async |body: &Value| {
         let mut waiting = CopyWait::default();
         loop {
-            match client.api.json(request().body(body).with_patience(crate::client::PATIENCE)).await {
+            match client.api.json(request().body(body).with_patience(crate::requests::client::PATIENCE)).await
+            {
                 Err(error) if waiting.goes_on(&error).await => {}
                 answered => return answered,
             }

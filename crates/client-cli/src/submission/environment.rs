@@ -14,8 +14,8 @@ use protocol::WarningCode;
 use protocol::submit::PACKAGES_VARIABLE;
 
 use super::client_fields;
-use crate::output::safe;
-use crate::warnings;
+use crate::terminal::output::safe;
+use crate::terminal::warnings;
 pub(crate) use packages::checksum;
 
 /// A shell has these itself, even if the environment has them too.

@@ -2,7 +2,6 @@
 //! (`--workdir`, `--here`).
 
 pub(crate) mod current_folder;
-pub mod download;
 pub(crate) mod exclude;
 pub(crate) mod guards;
 pub(crate) mod inputs;
@@ -20,8 +19,8 @@ use protocol::limits::{FILE_NAME_BYTES, PAYLOAD_BYTES};
 use protocol::submit::is_file_name;
 use text::file as text_file;
 
-use crate::client::Client;
-use crate::exit::Failure;
+use crate::requests::client::Client;
+use crate::terminal::exit::Failure;
 use inputs::{Input, Uploads};
 use version::SentFiles;
 
@@ -237,7 +236,7 @@ mod tests {
             assert_eq!(name_in_folder(typed).unwrap(), name);
         }
         assert!(name_in_folder("..").is_err() && check_name("output", "/tmp/x").is_err());
-        assert_eq!(crate::client::encoded("a/b c%ü"), "a%2Fb%20c%25%C3%BC");
+        assert_eq!(crate::requests::client::encoded("a/b c%ü"), "a%2Fb%20c%25%C3%BC");
     }
 
     #[test]

@@ -16,9 +16,9 @@ use text::file as text_file;
 use super::files::exclude;
 use super::files::inputs::{Input, Uploads};
 use super::stdin;
-use crate::client::Client;
-use crate::exit::Failure;
-use crate::warnings;
+use crate::requests::client::Client;
+use crate::terminal::exit::Failure;
+use crate::terminal::warnings;
 
 /// Longest file of lines: a full batch in UTF-16.
 const LIST_BYTES: u64 = 2 * BATCH_BODY_BYTES as u64;

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use api_types::{Amount, JobFields, RetryFields, SharedLimits};
 use clap::Args;
 
-use crate::exit::Failure;
 use crate::submission::after::AfterFlags;
 use crate::submission::cache::CacheFlags;
 use crate::submission::files::FileFlags;
 use crate::submission::packages;
 use crate::submission::start_times::StartFlags;
 use crate::submission::webhook::WebhookFlags;
+use crate::terminal::exit::Failure;
 
 /// Everything about a job except its class and payload.
 #[derive(Debug, Default, Args)]

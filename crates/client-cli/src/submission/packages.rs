@@ -14,8 +14,8 @@ use protocol::limits::PACKAGES_BYTES;
 use protocol::packages::requirements::{self, Line};
 use protocol::packages::{SHORTER, script, without_credentials};
 
-use crate::exit::Failure;
-use crate::output::{quoted, safe};
+use crate::terminal::exit::Failure;
+use crate::terminal::output::{quoted, safe};
 
 /// Most files that are read, with those that `-r` names.
 const MAX_FILES: usize = 100;

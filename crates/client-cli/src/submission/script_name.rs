@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::output::{quoted, safe};
+use crate::terminal::output::{quoted, safe};
 
 /// The advice for a payload that is the name of a script. Returns `None` for other payloads.
 pub(crate) fn advice(class: &str, payload: &str, arguments: &[String]) -> Option<String> {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::script_name::is_in_path;
-use crate::output::{quoted, safe};
+use crate::terminal::output::{quoted, safe};
 
 /// Syntax that hardly any path has. `&`, parentheses and blanks do occur in paths.
 const SYNTAX: [&str; 9] = ["&&", "|", "; ", ">", "<", "$(", "`", "\n", " --"];

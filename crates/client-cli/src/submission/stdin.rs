@@ -11,8 +11,8 @@ use std::time::Duration;
 use nix::sys::stat::{SFlag, fstat};
 use protocol::limits::PAYLOAD_BYTES;
 
-use crate::exit::Failure;
-use crate::{notes, output};
+use crate::terminal::exit::Failure;
+use crate::terminal::{notes, output};
 
 /// Time without input after which the user is told what the command waits for.
 const HINT_AFTER: Duration = Duration::from_secs(2);

@@ -8,9 +8,8 @@ use protocol::WarningCode;
 use protocol::limits::JSON_BODY_BYTES;
 use serde_json::Value;
 
-use crate::exit::Failure;
-use crate::output;
-use crate::warnings;
+use crate::terminal::exit::Failure;
+use crate::terminal::{output, warnings};
 
 /// What a call contains.
 #[derive(Debug, Default, Args)]

@@ -3,8 +3,8 @@
 use std::io::Write as _;
 use std::time::{Duration, Instant};
 
-use crate::notes;
-use crate::output::{self, safe, size};
+use crate::terminal::notes;
+use crate::terminal::output::{self, safe, size};
 
 /// Time before the line first appears, and between its changes.
 const REDRAW: Duration = Duration::from_millis(200);

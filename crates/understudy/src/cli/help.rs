@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use clap::{Arg, ArgAction, Command};
-use client_cli::jobs::pipeline::EXAMPLE_FILE;
+use client_cli::pipeline::EXAMPLE_FILE;
 
 use super::examples::EXAMPLES;
 use crate::settings::ACCESS_TITLE;

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::{env, fs};
 
 use clap::Subcommand;
+use client_cli::commands::slurm::{COMMANDS, about};
 use client_cli::exit::{Exit, Failure, Outcome};
 use client_cli::output;
-use client_cli::slurm::{COMMANDS, about};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SlurmCommand {

@@ -12,7 +12,7 @@ use protocol::WarningCode;
 use serde::Deserialize;
 
 use super::{editable, sites};
-use crate::warnings;
+use crate::terminal::warnings;
 
 /// Most files and folders of packages that are looked at.
 const MAX_ENTRIES: usize = 1_000_000;

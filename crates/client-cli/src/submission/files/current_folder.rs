@@ -10,8 +10,8 @@ use protocol::workdir_id::{FIELD, FileSystem, SeenFolder, WorkdirId};
 use serde_json::{Value, json};
 use system::FolderFacts;
 
-use crate::output::safe;
-use crate::warnings;
+use crate::terminal::output::safe;
+use crate::terminal::warnings;
 
 /// The current folder as the shell names it. Behind a symbolic link or a mount, the real path may not exist on other nodes.
 pub(super) fn path() -> std::io::Result<PathBuf> {

@@ -6,7 +6,7 @@ use file_store::pattern::expand_braces;
 use protocol::WarningCode;
 use protocol::submit::fits_exclude;
 
-use crate::warnings;
+use crate::terminal::warnings;
 
 /// The field `exclude` of a job. Patterns that are too long for it must not keep the job from running.
 pub(crate) fn to_store(patterns: &[String]) -> Vec<String> {

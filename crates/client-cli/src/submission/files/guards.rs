@@ -9,8 +9,8 @@ use std::sync::OnceLock;
 use file_store::archive::{Entry, EntryKind};
 use protocol::{Warning, WarningCode};
 
-use crate::output::quoted;
-use crate::warnings;
+use crate::terminal::output::quoted;
+use crate::terminal::warnings;
 
 /// Names of files that hold passwords or private keys.
 const SECRET_NAMES: [&str; 9] = [

@@ -18,11 +18,10 @@ use protocol::stored_file::TOP_FOLDER;
 use super::guards;
 use super::upload::{self, Source};
 use super::version::{SentFiles, Version};
-use crate::client::Client;
-use crate::exit::Failure;
-use crate::notes;
-use crate::output::{quoted, safe, size};
-use crate::warnings;
+use crate::requests::client::Client;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::{quoted, safe, size};
+use crate::terminal::{notes, warnings};
 
 /// About what the name, sum and metadata of a stored file take in a submission.
 const NAME_BYTES: usize = 300;

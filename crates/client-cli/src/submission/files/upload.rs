@@ -18,11 +18,11 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::sums;
-use crate::client::{Client, LARGE_FILES, PATIENCE};
-use crate::exit::{Exit, Failure};
-use crate::notes;
-use crate::output::{self, safe, size};
+use crate::requests::client::{Client, LARGE_FILES, PATIENCE};
+use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::meter::Meter;
+use crate::terminal::notes;
+use crate::terminal::output::{self, safe, size};
 
 /// Time limit for a question to a node.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(20);

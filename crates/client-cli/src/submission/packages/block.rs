@@ -8,8 +8,8 @@ use protocol::packages::script::{self, Block, FIRST_LINE, LAST_LINE};
 use protocol::packages::without_credentials;
 use toml::{Table, Value};
 
-use crate::output::{quoted, safe};
-use crate::warnings;
+use crate::terminal::output::{quoted, safe};
+use crate::terminal::warnings;
 
 /// The settings in `[tool.uv]` that a requirements file has too, as options with the same names.
 const SETTINGS: [&str; 4] = ["no-index", "index-url", "extra-index-url", "find-links"];

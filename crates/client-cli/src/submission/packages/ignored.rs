@@ -7,8 +7,8 @@ use protocol::WarningCode;
 use protocol::limits::PAYLOAD_BYTES;
 use protocol::packages::script;
 
-use crate::output::{quoted, safe};
-use crate::warnings;
+use crate::terminal::output::{quoted, safe};
+use crate::terminal::warnings;
 
 /// Most commands of a shell script that are looked at.
 const MAX_COMMANDS: usize = 100;

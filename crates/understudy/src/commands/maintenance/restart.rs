@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api_types::NodeChange;
 use client_cli::client::Client;
-use client_cli::cluster::restart::{not_back, print_restarted};
+use client_cli::commands::cluster::restart::{not_back, print_restarted};
 use client_cli::exit::{Exit, Failure, Outcome};
 use client_cli::output::safe;
 use node::lifecycle::restart::local::{self, LocalAnswer};

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use api_types::{InvitationFields, NodeChange, Nodes};
 use client_cli::client::{Client, PATIENCE};
-use client_cli::cluster::nodes::{self, node_path};
+use client_cli::commands::cluster::nodes::{self, node_path};
+use client_cli::commands::people::invite;
 use client_cli::exit::{Exit, Failure, Outcome};
 use client_cli::output;
-use client_cli::people::invite;
 use http_service::{ApiClient, ApiRequest};
 use nix::unistd::{User, geteuid};
 use node::settings::{GpuSettings, Settings};

@@ -4,8 +4,8 @@ use std::net::{IpAddr, TcpListener, ToSocketAddrs as _};
 use std::time::Duration;
 
 use clap::Args;
+use client_cli::commands::people::typed::{parse_address, parse_invitation};
 use client_cli::exit::{Failure, Outcome};
-use client_cli::people::typed::{parse_address, parse_invitation};
 use futures_util::future::join_all;
 use http_service::invitation::{Admission, Applicant, Application, InvitationCode, InvitationKind, NewNode};
 use http_service::{ApiClient, Authorities, Authority, safe};

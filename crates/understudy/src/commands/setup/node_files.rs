@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use clap::Args;
+use client_cli::commands::people::typed::PORT;
 use client_cli::exit::{Failure, Outcome};
 use client_cli::logins::Login;
-use client_cli::people::typed::PORT;
 use client_cli::{client, output};
 use http_service::Authority;
 use node::lifecycle::restart::memory_keys;

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use api_types::{Answer, Job, JobFields, Status};
 use client_cli::client::{self, Client};
-use client_cli::cluster::nodes;
+use client_cli::commands::cluster::nodes;
 use client_cli::exit::Failure;
-use client_cli::lookup::parse_id;
 use client_cli::output;
+use client_cli::selection::lookup::parse_id;
 use http_service::ApiRequest;
 use serde::Serialize;
 use serde_json::{Value, json};

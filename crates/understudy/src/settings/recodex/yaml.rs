@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use client_cli::yaml::{self, Content, Entry, Extras, Node};
+use client_cli::pipeline::yaml::{self, Content, Entry, Extras, Node};
 
 /// Most values of one file. A file with more is refused.
 const VALUES: usize = 1_000;
@@ -83,7 +83,7 @@ fn value_of(node: &Node) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use client_cli::yaml::DEPTH;
+    use client_cli::pipeline::yaml::DEPTH;
 
     fn texts(text: &str) -> Vec<(String, usize, Value)> {
         let all = values(text).unwrap_or_else(|error| panic!("{text}: {error}"));

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use client_cli::client::Client;
 use client_cli::exit::Failure;
-use client_cli::submission::files::download::{DownloadError, download};
+use client_cli::results::download::{DownloadError, download};
 use protocol::FileSum;
 use storage::BackupError;
 

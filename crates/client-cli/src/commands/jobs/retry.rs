@@ -1,0 +1,314 @@
+//! `retry` and `batch retry`: run jobs again, with the changes that flags name.
+
+mod edited_inputs;
+mod pipeline;
+mod stored_exclude;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use api_types::{AcceptedBatch, Answer, Batch, Job, JobFields, Retries, text_or_base64, to_json};
+use clap::{Arg, Args};
+use http_service::{ApiError, ApiRequest};
+use protocol::JobId;
+use protocol::WarningCode;
+use protocol::submit::{FieldChange, fields_with};
+use protocol::workdir_id;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+
+use crate::commands::jobs::batch::{self, JobOrBatch};
+use crate::commands::jobs::{self, ChangeFlags};
+use crate::requests::client::{self, Client};
+use crate::selection::{SomeJobs, other_users};
+use crate::submission::files::read_script;
+use crate::submission::job_options::{ChangeableOptions, JobOptions, pair};
+use crate::terminal::exit::{Exit, Failure, Outcome};
+use crate::terminal::output::{self, safe};
+use crate::terminal::{notes, warnings};
+
+/// Jobs to run again, and how.
+#[derive(Debug, Args)]
+pub struct RetryCommand {
+    /// Also run the jobs again that failed because they were to start after these [default: with a change]
+    #[arg(long, overrides_with = "no_dependents")]
+    dependents: bool,
+    /// Run only the selected jobs again, and at once, even if they were to start after others
+    #[arg(long)]
+    no_dependents: bool,
+    #[command(flatten)]
+    selected: ChangeFlags,
+    #[command(flatten)]
+    changes: JobChangeFlags,
+}
+
+/// What differs from the old jobs.
+#[derive(Debug, Args)]
+#[command(mut_args = without_default)]
+pub struct JobChangeFlags {
+    /// Another command to run as typed, after `--`; with --payload or --script, its arguments
+    #[arg(last = true, value_name = "COMMAND", help_heading = "Changes of work")]
+    command: Vec<String>,
+    /// Another payload, such as a shell script in quotes
+    #[arg(long, value_name = "TEXT", conflicts_with = "script", help_heading = "Changes of work")]
+    payload: Option<String>,
+    /// Read another payload from this file
+    #[arg(long, value_name = "FILE", help_heading = "Changes of work")]
+    script: Option<PathBuf>,
+    /// Argument of the script, in place of all old ones (repeatable)
+    #[arg(
+        long = "arg",
+        value_name = "TEXT",
+        allow_hyphen_values = true,
+        conflicts_with = "command",
+        help_heading = "Changes of work"
+    )]
+    args: Vec<String>,
+    /// Environment variable to add or change (repeatable)
+    #[arg(long, value_name = "NAME=VALUE", value_parser = pair, help_heading = "Changes of work")]
+    env: Vec<(String, String)>,
+    /// Label to add or change, such as name=second (repeatable)
+    #[arg(long, value_name = "NAME=VALUE", value_parser = pair, help_heading = "Changes of work")]
+    set_label: Vec<(String, String)>,
+    #[command(flatten)]
+    options: ChangeableOptions,
+}
+
+/// What a change does not name stays as the old job has it, so the defaults of a new job do not apply.
+fn without_default(flag: Arg) -> Arg {
+    let is_change = flag.get_help_heading().is_some_and(|heading| heading.starts_with("Changes"));
+    let help = flag.get_help().filter(|_| is_change).map(ToString::to_string);
+    match help.as_ref().and_then(|help| help.split_once(" [default: ")) {
+        Some((text, "none]")) => flag.help(format!("{text}, or none")),
+        Some((text, _)) => flag.help(text.to_string()),
+        None => flag,
+    }
+}
+
+impl JobChangeFlags {
+    /// The fields that change. Reads the files. Those for a pipeline are stored as `pipeline run` stores them, so that its next
+    /// run finds the results in the cache.
+    async fn fields(
+        self,
+        client: &Client,
+        jobs: &SomeJobs,
+        is_pipeline: bool,
+    ) -> Result<Map<String, Value>, Failure> {
+        let Self { command, payload, script, args, env, set_label, options } = self;
+        let mut options = JobOptions::from(options);
+        options.files.stores_all = is_pipeline;
+        let (env, labels) = (env.into_iter().collect(), set_label.into_iter().collect());
+        let mut job = options.with_packages(JobFields { env, labels, ..options.fields() })?;
+        options.files.add_to(&mut job)?;
+        let mut payload = script.as_deref().map(read_script).transpose()?.or(payload.map(String::into_bytes));
+        if payload.is_none() && !command.is_empty() {
+            crate::submission::shell_text::advice(&command)
+                .inspect(|advice| warnings::warn(WarningCode::ScriptText, advice));
+            (job.class, payload) = ("sh".to_string(), Some(protocol::EXEC_SCRIPT.into()));
+        }
+        (job.payload, job.payload_base64) = payload.map(text_or_base64).unwrap_or_default();
+        job.args = [args, command].concat();
+        let has_patterns = options.files.needs_stored_exclude() && stored_exclude::is_known(client).await?;
+        if has_patterns {
+            options.files.exclude = stored_exclude::combined(client, jobs, &options.files).await?;
+        }
+        options.files.add_inputs(client, &mut job, 1).await?;
+        if !has_patterns {
+            job.exclude.clear();
+        }
+        let mut fields = to_json(&job).as_object().cloned().unwrap_or_default();
+        if job.class.is_empty() {
+            fields.remove("class");
+        }
+        for name in fields_with(FieldChange::Removable) {
+            if let Some(value) = fields.get_mut(name).filter(|value| **value == "none") {
+                *value = Value::Null;
+            }
+        }
+        if options.files.anywhere {
+            fields.insert(workdir_id::FIELD.to_string(), Value::Null);
+        }
+        // Older nodes refuse the field, and their jobs are not bound.
+        if fields.contains_key(workdir_id::FIELD)
+            && client.get::<api_types::Status>("/api/v1/status").await?.level < workdir_id::LEVEL
+        {
+            fields.remove(workdir_id::FIELD);
+        }
+        // A job has files or a folder, so the new one takes the place of the other.
+        match (&job.workdir, job.files.is_empty()) {
+            (Some(_), _) => fields.insert("files".to_string(), Value::Null),
+            (None, false) => fields.insert("workdir".to_string(), Value::Null),
+            (None, true) => None,
+        };
+        Ok(fields)
+    }
+}
+
+/// Runs `retry`.
+pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
+    let RetryCommand { dependents, no_dependents, selected: ChangeFlags { yes, jobs }, changes } = flags;
+    let mut changes = changes.fields(client, &jobs, false).await?;
+    if !yes && !other_users::may_change(client, &jobs, "retry", "failed,cancelled").await? {
+        return Err(Failure::error("nothing was retried"));
+    }
+    edited_inputs::warn(client, &jobs, &changes).await;
+    if changes.is_empty() && !dependents && !no_dependents {
+        return jobs::retry(client, &jobs).await;
+    }
+    if pipeline::change_results(&changes) {
+        match selected_jobs(client, &jobs).await {
+            Ok(selected) => pipeline::prepare(client, &selected, &mut changes).await?,
+            // Without the jobs it is unknown how they read a script.
+            Err(failure) if changes.contains_key("payload") => return Err(failure),
+            // The retry itself says what is wrong with the selection.
+            Err(_) => {}
+        }
+    }
+    let (route, mut body) =
+        (if no_dependents { "resubmit?dependents=0" } else { "resubmit" }, Value::Object(changes));
+    let send = async |body: &Value| match jobs.are_named() {
+        true => resubmit_named(client, &jobs, route, body).await,
+        false => jobs::change_all(client, &jobs.filters, route, Some(body)).await,
+    };
+    match send(&body).await {
+        // A node of 0.3.0 refuses this field by name.
+        Err(failure)
+            if failure.exit == Exit::Usage && failure.message.contains(protocol::file_metadata::FIELD) =>
+        {
+            crate::submission::client_fields::remove_metadata(&mut body);
+            send(&body).await
+        }
+        sent => sent,
+    }
+}
+
+/// Tells how to type `command` for the retry of a job that has ended, if a node knows of one.
+pub(crate) async fn advice(client: &Client, job: &Job, command: &str) -> Option<String> {
+    if job.has_succeeded() {
+        return None;
+    }
+    let retries: Retries = client.get(&format!("/api/v1/jobs/{}/retries", job.id)).await.ok()?;
+    let retry = retries.ids.first()?;
+    Some(safe(&format!("{} was retried as a new job: understudy {command} {retry}", job.id)))
+}
+
+/// The jobs that run again. Of batches, only those of pipelines are read.
+async fn selected_jobs(client: &Client, jobs: &SomeJobs) -> Result<Vec<Job>, Failure> {
+    let mut selected = Vec::new();
+    if jobs.are_named() {
+        for id in jobs.ids(client).await? {
+            match batch::of_job_or_batch::<Batch>(client, id, None).await? {
+                JobOrBatch::Job(job) => selected.push(Job::clone(&job)),
+                JobOrBatch::Batch(run) => selected.extend(pipeline::unsuccessful(client, &run).await?),
+            }
+        }
+    } else {
+        let filters = jobs.filters.with_batch_id(client).await?.or_states("failed,cancelled");
+        let add = |job: Job| {
+            selected.push(job);
+            false
+        };
+        client.scan(&filters.path("/api/v1/jobs"), client::MAX_ITEMS, add).await?;
+    }
+    Ok(selected)
+}
+
+/// Prints the new id for each job, and the new round for each batch.
+async fn resubmit_named(client: &Client, jobs: &SomeJobs, route: &str, body: &Value) -> Outcome {
+    let (mut answers, mut followed) = (Vec::new(), BTreeMap::new());
+    for id in jobs.ids(client).await? {
+        let answer = match followed.get(&id.to_string()) {
+            // It runs again already, after one that was named before it.
+            Some(new) => JobOrBatch::Job(client.get(&format!("/api/v1/jobs/{new}")).await?),
+            None => resubmit(client, id, route, body).await?,
+        };
+        answer.print_warnings();
+        if let JobOrBatch::Job(job) = &answer {
+            followed.extend(job.dependents.clone());
+        }
+        match answer {
+            answer if client.json => answers.push(answer),
+            JobOrBatch::Job(job) => print(&job)?,
+            JobOrBatch::Batch(batch) => output::line(&batch::retried(&batch))?,
+        }
+    }
+    if client.json {
+        output::json_of(&answers, jobs.is_one())?;
+    }
+    Ok(Exit::Ok)
+}
+
+fn print(job: &Job) -> Result<(), Failure> {
+    output::line(&safe(&job.id))?;
+    // Steps of a pipeline get new inputs too.
+    let how = if job.batch.is_some() && job.labels.contains_key("step") { "" } else { " unchanged" };
+    for (old, new) in &job.dependents {
+        notes::print(&safe(&format!("{old} had failed because of it, and follows{how} as {new}")));
+    }
+    Ok(())
+}
+
+/// Runs a job again with changes, or if there is none with this id, the batch.
+async fn resubmit(
+    client: &Client,
+    id: JobId,
+    route: &str,
+    body: &Value,
+) -> Result<JobOrBatch<AcceptedBatch>, Failure> {
+    let key = client::new_key()?;
+    let answer = match post(client, &format!("/api/v1/jobs/{id}/{route}"), &key, body).await {
+        Err(error) if batch::is_unknown(&error) => {
+            match post(client, &format!("/api/v1/batches/{id}/resubmit"), &key, body).await {
+                Err(other) if batch::is_unknown(&other) => Err(error),
+                answered => answered.map(JobOrBatch::Batch),
+            }
+        }
+        answered => answered.map(JobOrBatch::Job),
+    };
+    answer.map_err(client::of_newer_route)
+}
+
+/// Runs `batch retry`. `path` is that of the batch.
+pub(crate) async fn of_batch(
+    client: &Client,
+    path: &str,
+    changes: JobChangeFlags,
+    repeats_final: bool,
+) -> Outcome {
+    let batch: Batch = client.api.json(ApiRequest::get(path).with_patience(client::PATIENCE)).await?;
+    let id = crate::selection::lookup::parse_id(&batch.id)?;
+    let jobs = SomeJobs::of_id(id);
+    let mut changes = changes.fields(client, &jobs, !batch.steps.is_empty()).await?;
+    edited_inputs::warn(client, &jobs, &changes).await;
+    let query = if repeats_final { "?final=1" } else { "" };
+    let answer: Answer<AcceptedBatch> = if changes.is_empty() {
+        let (path, key) = (format!("{path}/retry{query}"), client::new_key()?);
+        let sent = client.api.json(ApiRequest::post(&path, &key).with_patience(client::PATIENCE)).await;
+        sent.map_err(|error| batch::without_id(error, id))?
+    } else {
+        if pipeline::change_results(&changes) {
+            let selected = pipeline::unsuccessful(client, &batch).await?;
+            pipeline::prepare(client, &selected, &mut changes).await?;
+        }
+        let (path, key) = (format!("{path}/resubmit{query}"), client::new_key()?);
+        let sent = post(client, &path, &key, &Value::Object(changes)).await;
+        sent.map_err(|error| client::of_newer_route(batch::without_id(error, id)))?
+    };
+    warnings::print(&answer.warnings);
+    client.print(&answer, |answer| output::line(&batch::retried(answer)))
+}
+
+async fn post<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+    key: &str,
+    body: &Value,
+) -> Result<T, ApiError> {
+    let mut waiting = client::CopyWait::default();
+    loop {
+        match client.api.json(ApiRequest::post(path, key).body(body).with_patience(client::PATIENCE)).await {
+            Err(error) if waiting.goes_on(&error).await => {}
+            answered => return answered,
+        }
+    }
+}

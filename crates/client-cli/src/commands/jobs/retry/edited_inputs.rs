@@ -1,0 +1,129 @@
+//! Warns before a retry if an input was edited here: the new job gets the content that the old one had.
+
+use std::fs::{self, File};
+use std::path::Path;
+
+use api_types::{Batch, InputFile, Job, JobFields};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use file_store::archive::{self, EntryKind};
+use file_store::{Hasher, metadata, sum_of};
+use protocol::stored_file::{TOP_FOLDER, is_within};
+use protocol::{FileSum, WarningCode};
+use serde_json::{Map, Value};
+
+use crate::commands::jobs::batch::{self, JobOrBatch};
+use crate::requests::client::Client;
+use crate::selection::{Filters, SomeJobs};
+use crate::terminal::output::quoted;
+use crate::terminal::warnings;
+
+/// Of so many named jobs the inputs are compared. Of a batch or a filter it is the newest job.
+const COMPARED_JOBS: usize = 10;
+
+/// Errors are left to the retry itself.
+pub(super) async fn warn(client: &Client, jobs: &SomeJobs, changes: &Map<String, Value>) {
+    if changes.get("workdir").is_some_and(Value::is_string) {
+        return;
+    }
+    let new: Vec<&String> =
+        changes.get("files").and_then(Value::as_object).into_iter().flat_map(Map::keys).collect();
+    for job in examples(client, jobs).await.unwrap_or_default() {
+        let Ok(mut fields) = client.get::<JobFields>(&format!("/api/v1/jobs/{}/fields", job.id)).await else {
+            return;
+        };
+        let Ok(submitted) = job.submitted_at.parse::<jiff::Timestamp>() else { return };
+        fields.files.retain(|name, _| !new.iter().any(|input| is_within(name, input)));
+        if let Some(name) = first_edited(Path::new(""), &fields, submitted.as_nanosecond()) {
+            let text = format!(
+                "{name} was edited here, but the retry gets it as it was; --input {} sends it again",
+                quoted(name)
+            );
+            return warnings::warn(WarningCode::OldInput, text);
+        }
+    }
+}
+
+async fn examples(client: &Client, jobs: &SomeJobs) -> Option<Vec<Job>> {
+    let mut found = Vec::new();
+    let mut filters = Vec::new();
+    if jobs.are_named() {
+        for id in jobs.ids(client).await.ok()?.into_iter().take(COMPARED_JOBS) {
+            match batch::of_job_or_batch::<Batch>(client, id, None).await.ok()? {
+                JobOrBatch::Job(job) => found.push(Job::clone(&job)),
+                JobOrBatch::Batch(_) => filters.push(Filters::of_batch(id)),
+            }
+        }
+    } else {
+        filters.push(jobs.filters.with_batch_id(client).await.ok()?);
+    }
+    for filter in filters {
+        let take = |job: Job| {
+            found.push(job);
+            true
+        };
+        client.scan(&filter.or_states("failed,cancelled").path("/api/v1/jobs"), 1, take).await.ok()?;
+    }
+    Some(found)
+}
+
+/// The first input that has changed in `here` since the submission. The top folder is left out, because results and logs change it too.
+fn first_edited<'a>(here: &Path, job: &'a JobFields, submitted_ns: i128) -> Option<&'a str> {
+    let is_newer = |path: &Path| {
+        fs::metadata(path).is_ok_and(|found| i128::from(metadata::of(&found).mtime_ns) > submitted_ns)
+    };
+    for (name, input) in job.files.iter().filter(|(name, _)| *name != TOP_FOLDER) {
+        let path = here.join(name);
+        let is_edited = match input {
+            InputFile::Archive { .. } => {
+                let entries = archive::list(path.as_path(), |_, _| false).unwrap_or_default();
+                let mut files = entries.iter().filter(|entry| matches!(entry.kind, EntryKind::File { .. }));
+                files.any(|entry| is_newer(&path.join(&entry.path)))
+            }
+            _ => {
+                path.is_file()
+                    && is_newer(&path)
+                    && local_sum(&path).is_some_and(|sum| Some(sum) != sent_sum(input))
+            }
+        };
+        if is_edited {
+            return Some(name);
+        }
+    }
+    None
+}
+
+fn local_sum(path: &Path) -> Option<FileSum> {
+    let (sum, _) = sum_of(&File::open(path).ok()?, |_| Ok(())).ok()?;
+    Some(sum)
+}
+
+fn sent_sum(input: &InputFile) -> Option<FileSum> {
+    match input {
+        InputFile::Plain(base64) | InputFile::WithMode { base64, .. } => {
+            Some(Hasher::digest(&STANDARD.decode(base64).ok()?))
+        }
+        InputFile::Stored { file, .. } => file.parse().ok(),
+        InputFile::Archive { .. } => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_input_is_edited_if_it_is_newer_and_has_other_content() {
+        let here = tempfile::tempdir().unwrap();
+        let job = JobFields {
+            files: [("a".to_string(), InputFile::Plain(STANDARD.encode("old")))].into(),
+            ..JobFields::default()
+        };
+        assert_eq!(first_edited(here.path(), &job, 0), None, "the retry is typed in another folder");
+        fs::write(here.path().join("a"), "old").unwrap();
+        assert_eq!(first_edited(here.path(), &job, 0), None, "only touched");
+        fs::write(here.path().join("a"), "new").unwrap();
+        assert_eq!(first_edited(here.path(), &job, 0), Some("a"));
+        assert_eq!(first_edited(here.path(), &job, i128::MAX), None, "another file of that name");
+    }
+}

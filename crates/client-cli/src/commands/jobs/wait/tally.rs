@@ -1,0 +1,160 @@
+//! What `wait` keeps of the jobs and items that have ended, and how it prints that. Outputs are not kept.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal as _;
+use std::path::Path;
+
+use api_types::{Batch, Item, Job, WarningCounts};
+
+use crate::commands::jobs::batch;
+use crate::requests::client::Client;
+use crate::results::items::{Counts, Items, text_of_counts};
+use crate::results::missing_file::MissingFile;
+use crate::selection::lookup::parse_id;
+use crate::terminal::exit::Failure;
+use crate::terminal::output::{self, cell, safe};
+use crate::terminal::{notes, warnings};
+
+#[derive(Default)]
+pub(super) struct Tally {
+    /// Jobs, items and named batches.
+    counts: Counts,
+    /// A line for each that did not succeed, by the place of its job in the selection.
+    failures: BTreeMap<usize, Vec<String>>,
+    warnings: WarningCounts,
+    /// That of the first failure that has one.
+    missing_file: Option<MissingFile>,
+    /// The named batches, and the summary of the last one.
+    batches: Vec<Batch>,
+    summary: Option<String>,
+    /// The batches in which a node may keep failing.
+    pub(super) with_failures: BTreeSet<String>,
+}
+
+/// The items of a chunk that did not succeed or have a warning, and the counts of all.
+pub(super) struct Problems {
+    items: Vec<Item>,
+    counts: Counts,
+}
+
+impl Problems {
+    pub(super) async fn read(mut all: Items<'_>) -> Result<Self, Failure> {
+        all.filter.only_problems = true;
+        let mut items = Vec::new();
+        while let Some(item) = all.next().await? {
+            items.push(item);
+        }
+        Ok(Self { items, counts: all.counts })
+    }
+}
+
+impl Tally {
+    pub(super) fn total(&self) -> u32 {
+        self.counts.values().sum()
+    }
+
+    pub(super) fn unsuccessful(&self) -> u32 {
+        self.total() - self.counts.get("succeeded").unwrap_or(&0)
+    }
+
+    pub(super) fn add_job(&mut self, place: usize, job: Job) {
+        *self.counts.entry(job.state.clone()).or_default() += 1;
+        self.note(place, Item::of_job(job, 0));
+    }
+
+    /// Takes one page at a time.
+    pub(super) async fn add_items(&mut self, place: usize, mut items: Items<'_>) -> Result<(), Failure> {
+        // Without a filter, the node's counts save reading the items that have succeeded.
+        let takes_all = items.filter.is_empty();
+        items.filter.only_problems = takes_all;
+        let mut matching = Counts::new();
+        while let Some(item) = items.next().await? {
+            *matching.entry(item.job.state.clone()).or_default() += 1;
+            self.note(place, item);
+        }
+        let counts = if takes_all { items.counts } else { matching };
+        self.add_problems(place, Problems { items: Vec::new(), counts });
+        Ok(())
+    }
+
+    pub(super) fn add_problems(&mut self, place: usize, Problems { items, counts }: Problems) {
+        for item in items {
+            self.note(place, item);
+        }
+        for (state, count) in counts {
+            *self.counts.entry(state).or_default() += count;
+        }
+    }
+
+    fn note(&mut self, place: usize, item: Item) {
+        if !item.job.has_succeeded() {
+            self.failures.entry(place).or_default().push(failure(&item));
+            if self.missing_file.is_none() {
+                self.missing_file = MissingFile::of(&item.job, Path::new("."));
+            }
+        }
+        self.warnings.add(item.job.warnings);
+    }
+
+    /// A named batch counts as one. Its summary has the counts of its items.
+    pub(super) async fn add_batch(
+        &mut self,
+        client: &Client,
+        place: usize,
+        batch: Batch,
+    ) -> Result<(), Failure> {
+        let (id, mut summary) = (parse_id(&batch.id)?, batch::summary(&batch));
+        if crate::results::chunks::is_chunked(client, id).await? && !client.json {
+            let mut items = Items::of_batch(client, id);
+            items.filter.only_problems = true;
+            while let Some(item) = items.next().await? {
+                self.warnings.add(item.job.warnings);
+            }
+            summary = format!("{}: {}", safe(&batch.state), text_of_counts(&items.counts));
+        }
+        if batch.state != "succeeded" {
+            self.failures.entry(place).or_default().push(format!("{} {summary}", batch.id));
+        }
+        *self.counts.entry(batch.state.clone()).or_default() += 1;
+        self.batches.push(batch);
+        self.summary = Some(summary);
+        Ok(())
+    }
+
+    /// Prints what did not succeed, and the counts. Of a single one, only its state.
+    pub(super) fn print(&self) -> Result<(), Failure> {
+        if self.total() == 1 {
+            let state = self.counts.iter().find(|(_, count)| **count > 0).map(|(state, _)| state);
+            return output::line(&safe(&cell(self.summary.as_ref().or(state))));
+        }
+        for line in self.failures.values().flatten() {
+            output::line(&safe(line))?;
+        }
+        let failed = self.unsuccessful();
+        output::line(&format!("{} succeeded, {failed} did not", self.total() - failed))
+    }
+
+    pub(super) async fn print_warnings(self, client: &Client) {
+        for batch in &self.batches {
+            batch::print_warnings(client, batch).await;
+        }
+        warnings::print(&self.warnings.finish());
+        batch::print_failing_nodes(client, &self.with_failures).await;
+        if let Some(file) = &self.missing_file {
+            file.hint(client).await.inspect(|hint| notes::print(hint));
+        }
+    }
+}
+
+/// The name, state and error of an item that did not succeed. A terminal gets the title too.
+fn failure(item: &Item) -> String {
+    let job = &item.job;
+    let title = job.title().filter(|_| std::io::stdout().is_terminal());
+    format!(
+        "{}{} {}: {}",
+        item.name(),
+        title.map(|title| format!(" ({title})")).unwrap_or_default(),
+        job.state,
+        cell(job.result.as_ref().and_then(|result| result.error.as_ref()))
+    )
+}

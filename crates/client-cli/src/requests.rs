@@ -1,0 +1,5 @@
+//! Requests to a cluster: the client, its logins, and each route that two files use.
+
+pub(crate) mod account_login;
+pub mod client;
+pub mod logins;

@@ -1,0 +1,116 @@
+//! Prints the output of a job as a node sends it. A stream that is followed goes on when that node restarts or fails.
+//!
+//! A node announces a further attempt in both streams, unless it is asked for the raw bytes. Of two streams, only standard output is read
+//! with these lines: a reader of it must see where the output of a failed attempt ends.
+
+use std::time::Duration;
+
+use api_types::Job;
+use futures_util::StreamExt as _;
+use http_service::{ApiError, ApiRequest};
+use protocol::JobId;
+
+use crate::requests::client::{Client, PATIENCE};
+use crate::terminal::exit::Failure;
+use crate::terminal::output;
+
+/// Pause before a broken stream goes on.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// One stream of a job.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stream {
+    pub(crate) job: JobId,
+    pub(crate) is_stderr: bool,
+    /// `None`: the last one.
+    pub(crate) attempt: Option<u32>,
+    /// Whether to wait for more until the job has ended.
+    pub(crate) follows: bool,
+}
+
+/// Prints a running job's output until the job has ended, with standard output and standard error kept apart.
+pub(crate) async fn both_streams(client: &Client, job: JobId) -> Result<(), Failure> {
+    crate::terminal::interrupt::waits_for(&[job]);
+    let stream = |is_stderr| Stream { job, is_stderr, attempt: None, follows: true };
+    let printed = tokio::join!(
+        stream(false).print(client, output::bytes),
+        stream(true).print_as(client, output::error_bytes, true)
+    );
+    printed.0.and(printed.1)
+}
+
+impl Stream {
+    pub(crate) async fn print(
+        self,
+        client: &Client,
+        print: fn(&[u8]) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        self.print_as(client, print, false).await
+    }
+
+    /// `is_raw`: without the lines that announce further attempts.
+    async fn print_as(
+        self,
+        client: &Client,
+        print: fn(&[u8]) -> Result<(), Failure>,
+        mut is_raw: bool,
+    ) -> Result<(), Failure> {
+        let mut printed = None;
+        loop {
+            let path = self.path(printed, is_raw);
+            let request = ApiRequest::get(&path).without_timeout();
+            let request = if printed.is_some() { request.with_patience(PATIENCE) } else { request };
+            let response = match client.api.send(request).await {
+                // Nodes of earlier versions do not know the parameter.
+                Err(ApiError::Refused(problem)) if is_raw && problem.is_invalid_request() => {
+                    is_raw = false;
+                    continue;
+                }
+                response => response?,
+            };
+            if response.headers().contains_key("x-understudy-unreachable") {
+                return Err(Failure::error(
+                    "cannot read the output: the node that runs the job does not answer",
+                ));
+            }
+            let total_bytes = response.headers().get("x-understudy-truncated-from");
+            if let Some(total_bytes) = total_bytes.and_then(|bytes| bytes.to_str().ok()) {
+                output::print_notice(&format!("the middle of {total_bytes} bytes of output is missing"));
+            }
+            let (mut chunks, printed) = (response.bytes_stream(), printed.get_or_insert(0));
+            let cause = loop {
+                match chunks.next().await {
+                    Some(Ok(chunk)) => {
+                        print(&chunk)?;
+                        *printed += chunk.len() as u64;
+                    }
+                    Some(Err(cause)) => break cause,
+                    None => return Ok(()),
+                }
+            };
+            if !self.can_go_on(client).await {
+                return Err(Failure::error(format!("reading the output: {cause}")));
+            }
+        }
+    }
+
+    fn path(self, from: Option<u64>, is_raw: bool) -> String {
+        let mut query = vec![format!("stream={}", if self.is_stderr { "stderr" } else { "stdout" })];
+        query.extend(self.attempt.map(|attempt| format!("attempt={attempt}")));
+        query.extend(self.follows.then(|| "follow=1".to_string()));
+        query.extend(is_raw.then(|| "raw=1".to_string()));
+        query.extend(from.map(|from| format!("from={from}")));
+        format!("/api/v1/jobs/{}/output?{}", self.job, query.join("&"))
+    }
+
+    /// Whether the printed bytes are an offset in one attempt. After a second attempt, they include the first one's.
+    async fn can_go_on(self, client: &Client) -> bool {
+        if !self.follows {
+            return false;
+        }
+        tokio::time::sleep(PAUSE).await;
+        let path = format!("/api/v1/jobs/{}", self.job);
+        let job = client.api.json::<Job>(ApiRequest::get(&path).with_patience(PATIENCE)).await;
+        job.is_ok_and(|job| self.attempt.is_some() || job.attempts.len() <= 1)
+    }
+}

@@ -1,0 +1,134 @@
+//! Finds a batch.
+
+use api_types::{Batch, Job};
+use protocol::JobId;
+
+use super::{JobRef, find_number, names, parse_id};
+use crate::requests::client::{self, Client, MAX_ITEMS};
+use crate::terminal::exit::Failure;
+use crate::terminal::output::safe;
+
+/// Path of all batches.
+pub(crate) const BATCHES: &str = "/api/v1/batches";
+/// Most ids in one query.
+pub(super) const QUERY_IDS: usize = 100;
+
+/// A name goes before a part of an id, because a short name may be the end of any id.
+pub(crate) async fn resolve(client: &Client, typed: &str) -> Result<JobId, Failure> {
+    if typed.is_empty() || typed.parse() == Ok(JobRef::Latest) {
+        return parse_id(
+            &newest(client, None).await?.ok_or_else(|| Failure::error("there is no batch yet"))?,
+        );
+    }
+    let part = &typed.to_ascii_uppercase();
+    if let Ok(id) = part.parse() {
+        return Ok(id);
+    }
+    if let Some(id) = named(client, typed).await? {
+        return parse_id(&id);
+    }
+    match find_ids(client, part).await?.as_slice() {
+        [] => Err(Failure::error(safe(&format!(
+            "no batch's id begins or ends with {part}, and none has the name {typed}"
+        )))),
+        [first, second, ..] => Err(Failure::usage(format!(
+            "several ids begin or end with {part}, such as {first} and {second}: type more of it"
+        ))),
+        [id, ..] => id.parse().map_err(|_| Failure::error("reading the answer: it names no batch id")),
+    }
+}
+
+/// The ids of the newest two batches that begin or end with `part`. Looks at the newest [`MAX_ITEMS`].
+pub(crate) async fn find_ids(client: &Client, part: &str) -> Result<Vec<String>, Failure> {
+    let mut matching = Vec::new();
+    let is_enough = |batch: Batch| {
+        matching.extend(Some(batch.id).filter(|id| id.starts_with(part) || id.ends_with(part)));
+        matching.len() > 1
+    };
+    client.scan(BATCHES, MAX_ITEMS, is_enough).await?;
+    Ok(matching)
+}
+
+/// Those of the ids that are batches. The command's own requests report unknown ids and failures.
+pub(crate) async fn among(client: &Client, ids: &[JobId]) -> Vec<JobId> {
+    let mut batches = Vec::new();
+    for ids in ids.chunks(QUERY_IDS) {
+        let texts: Vec<String> = ids.iter().map(JobId::to_string).collect();
+        let Ok(jobs) = names::with_ids(client, &texts.join(",")).await else { break };
+        for (id, text) in ids.iter().zip(&texts) {
+            let is_job = jobs.iter().any(|job| job.id == *text);
+            if !is_job && client.get::<Batch>(&format!("{BATCHES}/{id}")).await.is_ok() {
+                batches.push(*id);
+            }
+        }
+    }
+    batches
+}
+
+/// The id of the newest batch with this name, among the newest [`MAX_ITEMS`].
+pub(crate) async fn newest_of_name(client: &Client, name: &str) -> Result<String, Failure> {
+    named(client, name).await?.ok_or_else(|| Failure::error(format!("no batch has the name {}", safe(name))))
+}
+
+/// The newest batch with this name. Without one, `%42` is the batch of that job, and `latest` the newest of all.
+async fn named(client: &Client, name: &str) -> Result<Option<String>, Failure> {
+    match (newest(client, Some(name)).await?, protocol::numbering::parse(name)) {
+        (None, Some(number)) => {
+            let batch = find_number(client, number).await?.batch;
+            batch.map(Some).ok_or_else(|| Failure::error(format!("job {name} is not in a batch")))
+        }
+        (None, None) if name.parse() == Ok(JobRef::Latest) => newest(client, None).await,
+        (found, _) => Ok(found),
+    }
+}
+
+/// The newest batch with this name, or with any. Those of the token's name go first.
+pub(crate) async fn newest(client: &Client, name: Option<&str>) -> Result<Option<String>, Failure> {
+    let mut first = newest_ids(client, name, 1).await?;
+    if !first.is_empty()
+        && let Some(me) = client.token_name().await?
+        && newest_of_submitter(client, &first, &me).await?.is_none()
+    {
+        for ids in newest_ids(client, name, MAX_ITEMS).await?.chunks(QUERY_IDS) {
+            if let Some(own) = newest_of_submitter(client, ids, &me).await? {
+                return Ok(Some(own));
+            }
+        }
+    }
+    Ok(first.pop())
+}
+
+pub(super) async fn newest_ids(
+    client: &Client,
+    name: Option<&str>,
+    most: usize,
+) -> Result<Vec<String>, Failure> {
+    let mut ids = Vec::new();
+    let is_enough = |batch: Batch| {
+        ids.extend(name.is_none_or(|name| batch.name == name).then_some(batch.id));
+        ids.len() >= most
+    };
+    client.scan(BATCHES, if name.is_some() { MAX_ITEMS } else { most }, is_enough).await?;
+    Ok(ids)
+}
+
+/// The id of the first job of a batch, which follows its own. The batch belongs to the owner of that job.
+pub(super) fn first_job(batch: &str) -> Result<String, Failure> {
+    Ok(JobId(parse_id(batch)?.0.wrapping_add(1)).to_string())
+}
+
+async fn newest_of_submitter(
+    client: &Client,
+    batches: &[String],
+    submitter: &str,
+) -> Result<Option<String>, Failure> {
+    let ids = batches.iter().map(|batch| first_job(batch)).collect::<Result<Vec<_>, Failure>>()?.join(",");
+    let path = client::with_query("/api/v1/jobs", [("id", Some(&*ids)), ("submitter", Some(submitter))]);
+    let mut found = None;
+    let take = |job: Job| {
+        found = job.batch;
+        true
+    };
+    client.scan(&path, 1, take).await?;
+    Ok(found)
+}
