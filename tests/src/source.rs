@@ -81,6 +81,32 @@ pub fn functions(code: &str) -> Vec<(String, usize)> {
     found
 }
 
+/// The paths in `code` that begin with `crate` or `super`, from the root of the crate. Each name in the braces of a `use` gives one.
+#[must_use]
+pub fn paths(code: &str, module: &[&str]) -> Vec<String> {
+    let mut found = Vec::new();
+    for (at, _) in code.match_indices("crate::").chain(code.match_indices("super::")) {
+        if code[..at].ends_with("::") {
+            continue;
+        }
+        let end = code[at..].find(|c| !is_name(c) && c != ':').map_or(code.len(), |length| at + length);
+        let mut path = module.to_vec();
+        for name in code[at..end].split_terminator("::") {
+            match name {
+                "crate" => path.clear(),
+                "super" => drop(path.pop()),
+                name => path.push(name),
+            }
+        }
+        let path = path.join("::");
+        match code[end..].strip_prefix('{').and_then(|rest| rest.split_once('}')) {
+            Some((names, _)) => found.extend(names.split(',').map(|name| format!("{path}::{}", name.trim()))),
+            None => found.push(path),
+        }
+    }
+    found
+}
+
 /// Returns true if `word` occurs in `code` as a whole name.
 #[must_use]
 pub fn has_word(code: &str, word: &str) -> bool {

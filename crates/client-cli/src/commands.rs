@@ -1,11 +1,11 @@
 //! The subcommands that ask a cluster, and how each of them begins and ends.
 
 pub mod cluster;
-pub mod jobs;
+mod jobs;
 mod list;
 pub mod people;
 mod pipeline;
-pub(crate) mod schedule;
+mod schedule;
 pub mod slurm;
 
 use clap::{Args, Subcommand};
@@ -13,16 +13,17 @@ use clap::{Args, Subcommand};
 use crate::commands::cluster::{alert, disk, drain, logs, nodes, restart, say, status, top, usage, verify};
 use crate::commands::jobs::{adjust, batch, exec, job, retry, run, submit, wait, webhook};
 use crate::commands::people::{accounts, invite, secret};
-use crate::requests::client::{Client, ClientFlags};
+use crate::requests::client::{Client, ClientFlags, block_on};
 use crate::selection;
-use crate::terminal::exit::{Exit, Failure, Outcome};
+use crate::submission::job_flags::JobFlags;
+use crate::terminal::exit::{Exit, Outcome};
 use crate::terminal::{interrupt, notes};
 
 /// Commands that send requests to a running cluster.
 #[derive(Debug, Subcommand)]
 pub enum ClientCommand {
     /// Run a job, print its output and exit with its exit code
-    Run(submit::JobFlags),
+    Run(JobFlags),
     /// Run a command as typed, in the current folder
     Exec(exec::ExecFlags),
     /// Submit a job and print its id
@@ -136,7 +137,7 @@ pub fn with_client(
     shows_nodes: bool,
     work: impl AsyncFnOnce(&Client) -> Outcome,
 ) -> Outcome {
-    notes::configure(&common);
+    notes::configure(common.quiet, common.verbose);
     block_on(interrupt::until_ctrl_c(async {
         let client = Client::new(common.server, common.token_file, common.json)?;
         let exit = work(&client).await?;
@@ -145,16 +146,6 @@ pub fn with_client(
         }
         Ok(exit)
     }))
-}
-
-/// Runs async work on this thread.
-pub fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|cause| Failure::error(format!("starting: {cause}")))?;
-    let outcome = runtime.block_on(work);
-    // A thread that reads standard input may still be blocked in the kernel. The program does not wait for it.
-    runtime.shutdown_background();
-    outcome
 }
 
 async fn run_with(client: &Client, command: ClientCommand, servers: Vec<String>) -> Outcome {

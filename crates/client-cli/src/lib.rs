@@ -12,6 +12,7 @@ pub mod selection;
 pub mod submission;
 pub mod terminal;
 
-pub use commands::{ClientCommand, block_on, run, with_client};
-pub use requests::{client, logins};
+pub use commands::{ClientCommand, run, with_client};
+pub use requests::client::{self, block_on};
+pub use requests::logins;
 pub use terminal::{exit, interrupt, notes, output, similar_names, warnings};

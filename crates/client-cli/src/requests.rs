@@ -3,3 +3,4 @@
 pub(crate) mod account_login;
 pub mod client;
 pub mod logins;
+pub mod routes;

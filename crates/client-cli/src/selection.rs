@@ -1,7 +1,10 @@
 //! Selects the jobs for a command: by id, or by filters.
 
+pub(crate) mod chunks;
 pub mod lookup;
 pub(crate) mod other_users;
+pub(crate) mod person;
+pub(crate) mod runs;
 pub(crate) mod since;
 
 use std::collections::BTreeSet;
@@ -11,12 +14,11 @@ use clap::Args;
 use protocol::JobId;
 use protocol::WarningCode;
 
-use crate::commands::jobs::batch;
-use crate::commands::jobs::results::{self, Run};
 use crate::requests::client::{Client, MAX_ITEMS, with_query};
-use crate::results::chunks;
+use crate::requests::routes;
 use crate::selection::lookup::JobRef;
 use crate::selection::lookup::names::{self, Meaning, Named, Word};
+use crate::selection::runs::Run;
 use crate::selection::since::parse_since;
 use crate::terminal::exit::Failure;
 use crate::terminal::{output, warnings};
@@ -111,7 +113,7 @@ pub(crate) async fn one_job(client: &Client, word: &Word) -> Result<JobId, Failu
         Meaning::Name(named) => SomeJobs::of_name(word, named),
     };
     if !jobs.are_named() {
-        return names::most_notable(word, &results::newest_jobs(client, &jobs.filters).await?);
+        return names::most_notable(word, &runs::newest_jobs(client, &jobs.filters).await?);
     }
     // Of single jobs, the newest are of interest.
     let mut newest = Vec::new();
@@ -199,7 +201,7 @@ impl SomeJobs {
                 Some(_) if is_single => return Ok(part),
                 Some(_) => {
                     part.filters.wait_for_items(client).await?;
-                    for job in results::newest_jobs(client, &part.filters).await? {
+                    for job in runs::newest_jobs(client, &part.filters).await? {
                         ids.push(Word::of_id(lookup::parse_id(&job.id)?));
                     }
                 }
@@ -427,13 +429,13 @@ impl Filters {
     /// The number of jobs that the batch has now, if it is the run of a pipeline.
     pub(crate) async fn pipeline_size(&self, client: &Client) -> Result<Option<u32>, Failure> {
         let Some(id) = self.batch_id() else { return Ok(None) };
-        Ok(batch::pipeline_run(client, id).await?.map(|run| run.total))
+        Ok(routes::pipeline_run(client, id).await?.map(|run| run.total))
     }
 
     /// Waits until the run of a pipeline has all jobs that can match. A filter by state means the jobs of this moment.
     pub(crate) async fn wait_for_items(&self, client: &Client) -> Result<(), Failure> {
         let Some(id) = self.batch_id().filter(|_| self.state.is_none()) else { return Ok(()) };
-        batch::wait_for_items(client, id, self.label.iter().find_map(|label| label.strip_prefix("step=")))
+        routes::wait_for_items(client, id, self.label.iter().find_map(|label| label.strip_prefix("step=")))
             .await
     }
 
@@ -445,7 +447,7 @@ impl Filters {
         step_of: fn(&T) -> Option<&String>,
     ) -> Result<(), Failure> {
         if let Some(id) = self.batch_id().filter(|_| jobs.first().and_then(step_of).is_some())
-            && let Some(run) = batch::pipeline_run(client, id).await?
+            && let Some(run) = routes::pipeline_run(client, id).await?
         {
             jobs.sort_by_cached_key(|job| run.steps.iter().position(|step| Some(&step.name) == step_of(job)));
         }

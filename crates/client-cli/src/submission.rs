@@ -6,6 +6,7 @@ pub(crate) mod client_fields;
 pub(crate) mod environment;
 pub mod files;
 pub(crate) mod items;
+pub(crate) mod job_flags;
 pub(crate) mod job_options;
 pub(crate) mod packages;
 pub mod script_name;

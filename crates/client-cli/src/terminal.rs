@@ -9,3 +9,10 @@ pub mod question;
 pub mod similar_names;
 pub(crate) mod table;
 pub mod warnings;
+
+use std::time::Duration;
+
+/// Reads the value of a flag, such as `30s`.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    text::parse_ms(text).map(Duration::from_millis).map_err(|error| error.to_string())
+}

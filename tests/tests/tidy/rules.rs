@@ -39,15 +39,15 @@ const FILE_LINES: usize = 500;
 const FUNCTION_LINES: usize = 70;
 
 /// Reports all faults at once.
-fn none_of(faults: Vec<String>) {
+pub(crate) fn none_of(faults: Vec<String>) {
     assert!(faults.is_empty(), "\n  {}\n", faults.join("\n  "));
 }
 
-fn read(path: &Path) -> String {
+pub(crate) fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|e| panic!("reading {}: {e}", path.display()))
 }
 
-fn shown(path: &Path) -> String {
+pub(crate) fn shown(path: &Path) -> String {
     path.strip_prefix(root()).unwrap_or(path).display().to_string()
 }
 
@@ -56,7 +56,7 @@ fn rust_files() -> Vec<PathBuf> {
 }
 
 /// The folder of a package.
-fn folder(package: &str) -> PathBuf {
+pub(crate) fn folder(package: &str) -> PathBuf {
     let metadata = metadata();
     let mut packages = metadata["packages"].as_array().expect("packages").iter();
     let found = packages.find(|p| p["name"] == package).unwrap_or_else(|| panic!("no package {package}"));
@@ -65,7 +65,7 @@ fn folder(package: &str) -> PathBuf {
 }
 
 /// The source files of a package, without its tests.
-fn package_files(package: &str) -> Vec<PathBuf> {
+pub(crate) fn package_files(package: &str) -> Vec<PathBuf> {
     let files = source::files(&folder(package).join("src"), &[".rs"]);
     files.into_iter().filter(|f| !is_test_file(f)).collect()
 }
@@ -132,29 +132,6 @@ fn the_ledger_imports_nothing_of_the_leader() {
         let is_own = |path: &str| ["ledger", "limits"].iter().any(|own| path.starts_with(own));
         if code.contains("leader::") || !paths.all(is_own) {
             faults.push(format!("{}: imports from outside of ledger and limits", shown(&file)));
-        }
-    }
-    none_of(faults);
-}
-
-#[test]
-fn no_layer_of_the_executor_imports_one_above_it() {
-    const LAYERS: [&str; 7] = ["lib", "executor", "runner", "supervisor", "plan", "output", "os"];
-    let top = folder("executor").join("src");
-    let mut faults = Vec::new();
-    for file in package_files("executor") {
-        let module = file.strip_prefix(&top).unwrap().with_extension("");
-        if module.iter().any(|name| name == "tests") {
-            continue;
-        }
-        let own = LAYERS.iter().position(|layer| module.starts_with(layer)).expect("a file in no layer");
-        let to_root = "super::".repeat(module.iter().count());
-        let code = source::code_without_tests(&read(&file)).replace(&to_root, "crate::");
-        // The crate's root exports names of all layers, so a path must name its layer.
-        for path in code.split("crate::").skip(1) {
-            if !LAYERS[own..].iter().any(|layer| path.starts_with(&format!("{layer}::"))) {
-                faults.push(format!("{}: crate::{}", shown(&file), path.lines().next().unwrap()));
-            }
         }
     }
     none_of(faults);

@@ -3,7 +3,7 @@
 pub(crate) mod adjust;
 pub(crate) mod batch;
 pub(crate) mod exec;
-pub mod job;
+pub(crate) mod job;
 pub(crate) mod results;
 pub(crate) mod retry;
 pub(crate) mod run;
@@ -21,12 +21,13 @@ use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use self::batch::JobOrBatch;
 use crate::commands::list::{self, PageFlags};
 use crate::requests::client::{self, Client, with_query};
+use crate::requests::routes::{self, JobOrBatch};
+use crate::results::ends;
 use crate::selection::lookup::names::Word;
 use crate::selection::lookup::short_name;
-use crate::selection::{Filters, SomeJobs, other_users};
+use crate::selection::{Filters, SomeJobs, other_users, person};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, cell, row, safe};
 use crate::terminal::warnings;
@@ -97,7 +98,7 @@ fn rows(jobs: &[Job], now: Timestamp, is_terminal: bool, is_whole: bool) -> Vec<
         ]);
     }
     let users: BTreeSet<&String> = jobs.iter().map(|job| &job.user).filter(|user| !user.is_empty()).collect();
-    let own_name = crate::submission::client_fields::user_or_account();
+    let own_name = person::user_or_account();
     let shows_other = is_terminal && users.iter().any(|user| **user != own_name);
     if is_whole && users.len() < 2 && !shows_other {
         rows.iter_mut().for_each(|row| drop(row.pop()));
@@ -129,7 +130,7 @@ pub(crate) async fn cancel(client: &Client, flags: &ChangeFlags) -> Outcome {
     if !flags.yes && !may_cancel(client, &flags.jobs).await? {
         return Err(Failure::error("nothing was cancelled"));
     }
-    change_jobs(client, &flags.jobs, "cancel", |job| &job.state, batch::summary).await
+    change_jobs(client, &flags.jobs, "cancel", |job| &job.state, ends::summary).await
 }
 
 async fn may_cancel(client: &Client, jobs: &SomeJobs) -> Result<bool, Failure> {
@@ -138,7 +139,7 @@ async fn may_cancel(client: &Client, jobs: &SomeJobs) -> Result<bool, Failure> {
 
 /// Runs `retry` without changes.
 pub(crate) async fn retry(client: &Client, jobs: &SomeJobs) -> Outcome {
-    change_jobs(client, jobs, "retry", |job| &job.id, batch::retried).await
+    change_jobs(client, jobs, "retry", |job| &job.id, ends::retried).await
 }
 
 /// Changes the named jobs and batches, and prints a line for each. Without names, changes all jobs that match the filters.
@@ -154,7 +155,7 @@ async fn change_jobs<B: DeserializeOwned>(
     }
     let mut answers = Vec::new();
     for id in jobs.ids(client).await? {
-        let answer = batch::of_job_or_batch(client, id, Some((verb, &client::new_key()?))).await?;
+        let answer = routes::of_job_or_batch(client, id, Some((verb, &client::new_key()?))).await?;
         if verb == "retry" {
             answer.print_warnings();
             if jobs.is_one()
@@ -272,7 +273,7 @@ mod tests {
             let table = rows(&[Job { user, ..Job::default() }], Timestamp::UNIX_EPOCH, is_terminal, true);
             table[0].contains(&"USER".to_string())
         };
-        let own_name = crate::submission::client_fields::user_or_account();
+        let own_name = person::user_or_account();
         assert!(has_user(format!("not-{own_name}"), true));
         assert!(!has_user(format!("not-{own_name}"), false));
         assert!(!has_user(own_name, true));

@@ -18,19 +18,17 @@ use serde_json::json;
 use system::clock::wall_ms;
 
 pub(crate) use self::list::read_all;
-use crate::commands::jobs::exec;
-use crate::commands::jobs::submit::{JobFlags, StdinNotice, is_program};
 use crate::requests::client::{self, Client, encoded, with_query};
+use crate::requests::routes::SCHEDULES;
+use crate::selection::person;
 use crate::submission::files::current_folder;
+use crate::submission::job_flags::{JobFlags, StdinNotice, is_program};
 use crate::submission::job_options::JobOptions;
 use crate::submission::start_times::parse_until;
 use crate::submission::{client_fields, environment, shell_text};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, cell, row, safe};
 use crate::terminal::warnings;
-
-/// Path of all schedules.
-pub(crate) const SCHEDULES: &str = "/api/v1/schedules";
 
 /// Subcommands of `schedule`.
 #[derive(Debug, Subcommand)]
@@ -138,7 +136,7 @@ async fn run_now(client: &Client, name: &str, path: &str) -> Outcome {
     let post = async |path: &str| {
         client.api.json::<Answer<Job>>(ApiRequest::post(path, &key).with_patience(client::PATIENCE)).await
     };
-    let job = match post(&with_query(path, [("user", client_fields::user().as_deref())])).await {
+    let job = match post(&with_query(path, [("user", person::user().as_deref())])).await {
         Err(error) if client::lacks_parameter(&error) => post(path).await?,
         answered => answered?,
     };
@@ -305,7 +303,7 @@ impl AddFlags {
         let Self { class, words, script, options, command, .. } = self;
         match class {
             Some(class) => JobFlags { class, words, script, options, arguments: command, is_typed: false },
-            None => exec::job(options, command),
+            None => JobFlags::of_command(options, command),
         }
     }
 }

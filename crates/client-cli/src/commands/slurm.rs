@@ -19,10 +19,9 @@ use slurm::launch::RUNNER;
 use slurm::options::{Options, Syntax};
 use slurm::{Refusal, Variables};
 
-use crate::block_on;
-use crate::requests::client::{self, Client, ClientFlags};
-use crate::requests::logins;
-use crate::submission::client_fields::user_or_account as user;
+use crate::requests::client::{self, Client, ClientFlags, block_on};
+use crate::requests::{logins, routes};
+use crate::selection::person::user_or_account as user;
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::{notes, output};
 
@@ -77,12 +76,7 @@ fn run(name: &str, words: &[String]) -> Outcome {
             with(slurm::sacct::SACCT, &|options| ask(async |client| queue::sacct(client, options).await))
         }
         "sinfo" => with(slurm::nodes::SINFO, &|options| {
-            ask(async |client| {
-                print(&slurm::nodes::sinfo(
-                    options,
-                    &crate::commands::cluster::nodes::reported(client).await?,
-                )?)
-            })
+            ask(async |client| print(&slurm::nodes::sinfo(options, &routes::reported(client).await?)?))
         }),
         "scancel" => with(slurm::selection::SCANCEL, &|options| {
             ask(async |client| control::scancel(client, options).await)
@@ -103,7 +97,7 @@ fn ask(work: impl AsyncFnOnce(&Client) -> Outcome) -> Outcome {
     let mut flags = ClientFlags::from_arg_matches(&matches).map_err(invalid)?;
     flags.server_is_given = matches.value_source("server") != Some(ValueSource::DefaultValue);
     logins::apply(&mut flags)?;
-    notes::configure(&flags);
+    notes::configure(flags.quiet, flags.verbose);
     client::trust(flags.ca_file);
     client::use_proxy(flags.proxy.as_deref());
     block_on(async {

@@ -23,6 +23,7 @@ use super::local_items;
 use super::mistakes::{self, Mistake};
 use super::step::{Fields, Step};
 use crate::pipeline::yaml::{self, Content, Entry, Extras, Node};
+use crate::selection::person;
 use crate::submission::client_fields;
 use crate::submission::files::inputs::{self, Input, Uploads};
 use crate::terminal::exit::{Exit, Failure};
@@ -200,7 +201,7 @@ impl PipelineFile {
         }
         fields.entry("class").or_insert(json!("sh"));
         self.add_packages(&at, entries, &mut fields);
-        fields.entry("user").or_insert(json!(client_fields::user()));
+        fields.entry("user").or_insert(json!(person::user()));
         fields.insert("name".into(), json!(step.key));
         let mut step = Step { name: step.key.clone(), fields, inputs, exclude, item_files: Vec::new() };
         self.add_mistake(&at, mistakes::memory_without_unit(&step));

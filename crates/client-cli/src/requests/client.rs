@@ -333,6 +333,16 @@ impl From<RandomKeyError> for Failure {
     }
 }
 
+/// Runs async work on this thread.
+pub fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|cause| Failure::error(format!("starting: {cause}")))?;
+    let outcome = runtime.block_on(work);
+    // A thread that reads standard input may still be blocked in the kernel. The program does not wait for it.
+    runtime.shutdown_background();
+    outcome
+}
+
 #[cfg(test)]
 mod tests {
     use axum::Router;

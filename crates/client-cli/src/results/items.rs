@@ -9,12 +9,12 @@ use http_service::{ApiError, ApiRequest};
 use protocol::{JobId, WarningCode};
 use text::counted;
 
-use crate::commands::jobs::batch;
-use crate::commands::jobs::results::{self, Run};
 use crate::requests::client::{self, Client, with_query};
+use crate::requests::routes::{self, BATCHES};
+use crate::results;
 use crate::results::chunks;
-use crate::selection::lookup::batch::BATCHES;
 use crate::selection::lookup::parse_id;
+use crate::selection::runs::{self, Run};
 use crate::selection::{Filters, SomeJobs};
 use crate::terminal::exit::Failure;
 use crate::terminal::{interrupt, warnings};
@@ -83,7 +83,7 @@ impl<'a> Items<'a> {
         for id in jobs.ids(client).await? {
             match client.get::<Job>(&format!("/api/v1/jobs/{id}")).await {
                 Ok(job) => sources.push(Source::Job(Box::new(Run::alone(client, job).await?))),
-                Err(error) if batch::is_unknown(&error) => {
+                Err(error) if routes::is_unknown(&error) => {
                     let filters = Filters::of_batch(id);
                     if !has_job(client, &filters).await? {
                         return Err(error.into());
@@ -110,7 +110,7 @@ impl<'a> Items<'a> {
         }
         // The node checks the values of all filters.
         has_job(client, filters).await?;
-        let runs = results::newest_runs(client, &of_jobs).await?;
+        let runs = runs::newest_runs(client, &of_jobs).await?;
         of_jobs.check_chunks(client, &runs).await?;
         Ok(Some(Self { filter, ..Self::of_runs(client, runs) }))
     }
@@ -185,7 +185,7 @@ impl<'a> Items<'a> {
             interrupt::waits_for(&[id]);
         }
         let Some(page) = self.page(id, after.as_deref(), PAGE_ITEMS).await? else {
-            for run in results::newest_runs(self.client, &Filters::of_batch(id)).await?.into_iter().rev() {
+            for run in runs::newest_runs(self.client, &Filters::of_batch(id)).await?.into_iter().rev() {
                 self.sources.push_front(Source::Job(Box::new(run)));
             }
             return Ok(());
@@ -223,7 +223,7 @@ impl<'a> Items<'a> {
 /// A node of 0.5.0 refuses a route that it does not know to the role `own`.
 fn has_no_list(error: &ApiError) -> bool {
     let is_closed = matches!(error, ApiError::Refused(problem) if problem.status == 403);
-    is_closed || client::lacks_route(error) || client::lacks_parameter(error) || batch::is_unknown(error)
+    is_closed || client::lacks_route(error) || client::lacks_parameter(error) || routes::is_unknown(error)
 }
 
 async fn has_job(client: &Client, filters: &Filters) -> Result<bool, Failure> {

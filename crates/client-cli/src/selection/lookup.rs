@@ -6,12 +6,13 @@ pub(crate) mod names;
 use std::str::FromStr;
 
 use api_types::{Batch, Job};
-use protocol::schedule::{LABEL, STARTED_BY_LABEL};
+use protocol::schedule::STARTED_BY_LABEL;
 use protocol::{JobId, WarningCode};
 use slurm::record::Record;
 
 use crate::requests::client::{Client, MAX_ITEMS, with_query};
-use crate::submission::client_fields;
+use crate::requests::routes;
+use crate::selection::person::Person;
 use crate::terminal::exit::Failure;
 use crate::terminal::warnings;
 
@@ -98,46 +99,6 @@ impl JobRef {
     }
 }
 
-/// Who has typed the command.
-struct Person {
-    /// The name of the token, if it has one.
-    name: Option<String>,
-    user: Option<String>,
-}
-
-impl Person {
-    async fn of(client: &Client) -> Result<Self, Failure> {
-        Ok(Self { name: client.token_name().await?, user: client_fields::user() })
-    }
-
-    /// Without a name, the jobs of this user and of those without a user are one's own.
-    fn owns(&self, job: &Job) -> bool {
-        match &self.name {
-            Some(name) => job.submitter == *name,
-            None => self.may_be(&job.user),
-        }
-    }
-
-    fn may_be(&self, user: &str) -> bool {
-        user.is_empty() || Some(user) == self.user.as_deref()
-    }
-
-    /// Whether this person has started a job of a schedule by hand.
-    fn has_started(&self, job: &Job) -> bool {
-        let Some(started_by) = job.labels.get(STARTED_BY_LABEL) else { return false };
-        match &self.name {
-            Some(name) => started_by == name,
-            None => self.may_be(started_by),
-        }
-    }
-
-    /// Whether a job counts for `latest`. Those that the clock has started do not.
-    fn has_typed(&self, job: &Job) -> bool {
-        let is_submitted = !job.labels.contains_key(LABEL) || job.retry_of.is_some();
-        self.has_started(job) || (is_submitted && self.owns(job))
-    }
-}
-
 /// Returns the job that was submitted or started last under the token's name. If there is none, or no name, that of this user or of
 /// somebody without a name.
 async fn latest(client: &Client) -> Result<Job, Failure> {
@@ -204,7 +165,7 @@ async fn warn_of_array(client: &Client, number: u64) {
     }
     let id = record.batch_or_id();
     if let Ok(Batch { total: total @ 2.., .. }) =
-        client.get::<Batch>(&format!("{}/{id}", batch::BATCHES)).await
+        client.get::<Batch>(&format!("{}/{id}", routes::BATCHES)).await
     {
         let text = format!(
             "%{number} is only the first of {total} tasks; the whole array is --batch %{number}, or as an id {id}"
@@ -244,30 +205,7 @@ pub(crate) fn short_id(id: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-
-    #[test]
-    fn a_job_of_a_schedule_is_the_latest_only_of_who_has_started_or_retried_it() {
-        let person = |name: Option<&str>, user: &str| Person {
-            name: name.map(String::from),
-            user: Some(user.to_string()),
-        };
-        for (labels, retry_of, counts_for) in [
-            (json!({}), None, [true, false]),
-            (json!({LABEL: "dump"}), None, [false, false]),
-            (json!({LABEL: "dump"}), Some("x"), [true, false]),
-            (json!({LABEL: "dump", STARTED_BY_LABEL: "anna"}), None, [true, false]),
-            (json!({LABEL: "dump", STARTED_BY_LABEL: "bert"}), None, [false, true]),
-        ] {
-            let job = json!({"submitter": "anna", "user": "anna", "labels": labels, "retry_of": retry_of});
-            let job: Job = serde_json::from_value(job).unwrap();
-            let by_token = ["anna", "bert"].map(|name| person(Some(name), "root").has_typed(&job));
-            let by_user = ["anna", "bert"].map(|user| person(None, user).has_typed(&job));
-            assert_eq!((by_token, by_user), (counts_for, counts_for), "{labels} {retry_of:?}");
-        }
-    }
 
     #[test]
     fn a_job_is_named_by_a_part_of_its_id_or_as_the_latest() {

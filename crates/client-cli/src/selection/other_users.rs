@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use api_types::{Batch, Job};
 use protocol::JobId;
 
-use crate::commands::jobs::batch::{self, JobOrBatch};
 use crate::requests::client::{Client, MAX_ITEMS};
-use crate::selection::{Filters, SomeJobs};
-use crate::submission::client_fields;
+use crate::requests::routes::{self, JobOrBatch};
+use crate::selection::{Filters, SomeJobs, person};
 use crate::terminal::exit::Failure;
 use crate::terminal::output;
 use crate::terminal::question::{agrees, can_ask};
@@ -23,7 +22,7 @@ pub(crate) async fn may_change(
 ) -> Result<bool, Failure> {
     let is_asked = !client.json && can_ask();
     let is_warned = action == "cancel" && !jobs.are_named() && !jobs.filters.names_owner();
-    let Some(me) = client_fields::user().filter(|_| is_asked || is_warned) else { return Ok(true) };
+    let Some(me) = person::user().filter(|_| is_asked || is_warned) else { return Ok(true) };
     let mut owners = Owners { me, jobs: 0, others: BTreeMap::new() };
     if jobs.are_named() {
         for id in jobs.ids(client).await? {
@@ -54,7 +53,7 @@ struct Owners {
 
 impl Owners {
     async fn add_named(&mut self, client: &Client, id: JobId, states: &str) -> Result<(), Failure> {
-        match batch::of_job_or_batch::<Batch>(client, id, None).await? {
+        match routes::of_job_or_batch::<Batch>(client, id, None).await? {
             JobOrBatch::Job(job) => self.add(&job),
             JobOrBatch::Batch(_) => {
                 self.add_matching(client, Filters::of_batch(id).or_states(states)).await?

@@ -7,7 +7,7 @@ use clap::Args;
 use protocol::{JobId, WantedEnd};
 
 use crate::requests::client::Client;
-use crate::results::chunks;
+use crate::selection::chunks;
 use crate::selection::lookup::{self, JobRef, batch};
 use crate::terminal::exit::{Exit, Failure};
 

@@ -11,27 +11,16 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::requests::client::{Client, CopyWait};
+use crate::selection::person;
 
 /// The answer to a batch may take a second longer for so many stored files, whose copies the node has to confirm.
 const FILES_A_SECOND: u64 = 100;
 /// Variables of an active environment of Python, which the job's program needs to find the same packages.
 const ENVIRONMENTS: [&str; 2] = ["VIRTUAL_ENV", "CONDA_PREFIX"];
 
-/// The name of the user. `None` in surroundings without one.
-pub(crate) fn user() -> Option<String> {
-    let names = ["USER", "LOGNAME"].into_iter().filter_map(|variable| std::env::var(variable).ok());
-    names.into_iter().find(|name| !name.is_empty())
-}
-
-/// The same, or else the name or number of the account.
-pub(crate) fn user_or_account() -> String {
-    let id = nix::unistd::getuid();
-    user().or_else(|| Some(nix::unistd::User::from_uid(id).ok()??.name)).unwrap_or_else(|| id.to_string())
-}
-
 /// Adds the user, and for a command that runs as typed also the environment.
 pub(crate) fn add_to(job: &mut JobFields, is_typed: bool) {
-    job.user = user();
+    job.user = person::user();
     if is_typed {
         job.home = Some("node".to_string());
     }

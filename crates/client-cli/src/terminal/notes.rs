@@ -4,7 +4,6 @@
 use std::io::IsTerminal as _;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::requests::client::ClientFlags;
 use crate::terminal::output;
 
 /// Most notes that are kept. The first ones stay, because they name the job.
@@ -18,8 +17,8 @@ fn kept() -> MutexGuard<'static, Option<Vec<String>>> {
 }
 
 /// Begins to keep notes, if the flags say so or standard error is no terminal.
-pub(crate) fn configure(flags: &ClientFlags) {
-    let is_quiet = flags.quiet || !(flags.verbose || std::io::stderr().is_terminal());
+pub(crate) fn configure(quiet: bool, verbose: bool) {
+    let is_quiet = quiet || !(verbose || std::io::stderr().is_terminal());
     *kept() = is_quiet.then(Vec::new);
 }
 

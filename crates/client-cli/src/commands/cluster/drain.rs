@@ -26,7 +26,7 @@ pub struct DrainFlags {
     #[arg(long)]
     wait: bool,
     /// Give up waiting after this time, with exit code 4; the node stays drained [default: no limit]
-    #[arg(long, value_name = "DURATION", requires = "wait", value_parser = crate::commands::jobs::job::parse_duration)]
+    #[arg(long, value_name = "DURATION", requires = "wait", value_parser = crate::terminal::parse_duration)]
     timeout: Option<Duration>,
 }
 

@@ -1,7 +1,5 @@
 //! Subcommands for nodes: `nodes`, `stop`, `resume`, `undrain`, `forget`, `transfer`, `health`.
 
-use std::time::{Duration, Instant};
-
 use api_types::{Answer, NewLeader, Node, NodeChange, Nodes, TransferFields};
 use clap::Args;
 use http_service::{ApiError, ApiRequest, FAILED_CHECK};
@@ -9,10 +7,6 @@ use http_service::{ApiError, ApiRequest, FAILED_CHECK};
 use crate::requests::client::{self, Client, encoded};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, cell, row, safe};
-
-/// By then, a node that has not reported to the leader counts as silent.
-const REPORT_TIMEOUT: Duration = Duration::from_millis(2 * protocol::limits::LIVENESS_MS);
-const REPORT_POLL_PAUSE: Duration = Duration::from_millis(50);
 
 /// The next leader.
 #[derive(Debug, Args)]
@@ -25,21 +19,6 @@ pub struct TransferFlags {
 /// Runs `nodes`.
 pub(crate) async fn list(client: &Client) -> Outcome {
     client.print(&client.get("/api/v1/nodes").await?, |nodes: &Nodes| print(&nodes.items))
-}
-
-/// The nodes, once those that are alive have reported what they offer, or as they are after some seconds. A node waits for that only briefly,
-/// and before 0.6.0 not at all.
-pub async fn reported(client: &Client) -> Result<Vec<Node>, ApiError> {
-    let deadline = Instant::now() + REPORT_TIMEOUT;
-    loop {
-        let request = ApiRequest::get("/api/v1/nodes").with_patience(client::PATIENCE);
-        let nodes: Nodes = client.api.json(request).await?;
-        let is_complete = nodes.items.iter().all(|node| !node.alive || node.has_reported());
-        if is_complete || Instant::now() >= deadline {
-            return Ok(nodes.items);
-        }
-        tokio::time::sleep(REPORT_POLL_PAUSE).await;
-    }
 }
 
 /// Prints a table of nodes.

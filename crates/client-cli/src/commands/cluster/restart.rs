@@ -34,7 +34,7 @@ pub struct RestartFlags {
     #[arg(long, value_name = "PID")]
     pub pid: Option<u32>,
     /// How long to wait for each node
-    #[arg(long, value_name = "DURATION", default_value = "80s", value_parser = crate::commands::jobs::job::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "80s", value_parser = crate::terminal::parse_duration)]
     pub timeout: Duration,
 }
 

@@ -17,7 +17,6 @@ use futures_util::{StreamExt as _, stream};
 use jiff::Timestamp;
 
 use crate::commands::cluster::status;
-use crate::commands::jobs::job;
 use crate::requests::client::Client;
 use crate::terminal::exit::{Exit, Outcome};
 use crate::terminal::output;
@@ -44,7 +43,7 @@ pub struct TopFlags {
 }
 
 fn parse_interval(text: &str) -> Result<Duration, String> {
-    let interval = job::parse_duration(text)?;
+    let interval = crate::terminal::parse_duration(text)?;
     if interval < MIN_INTERVAL { Err("must be at least 100ms".to_string()) } else { Ok(interval) }
 }
 

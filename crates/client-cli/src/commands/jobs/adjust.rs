@@ -6,9 +6,9 @@ use http_service::ApiRequest;
 use protocol::JobId;
 use serde_json::{Value, json};
 
-use crate::commands::jobs::batch::{self, JobOrBatch};
 use crate::commands::jobs::{self, ChangeFlags};
 use crate::requests::client::{self, Client};
+use crate::requests::routes::{self, JobOrBatch};
 use crate::selection::{Filters, other_users};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::{notes, output};
@@ -150,8 +150,8 @@ impl Change<'_> {
         match answer {
             Ok(job) if client.json => Ok(job.json),
             Ok(job) => output::line(self.done).map(|()| job.json),
-            Err(error) if batch::is_unknown(&error) && !client::lacks_route(&error) => {
-                match batch::of_job_or_batch::<Batch>(client, id, None).await? {
+            Err(error) if routes::is_unknown(&error) && !client::lacks_route(&error) => {
+                match routes::of_job_or_batch::<Batch>(client, id, None).await? {
                     JobOrBatch::Batch(_) => self.all(client, &Filters::of_batch(id)).await,
                     JobOrBatch::Job(_) => Err(error.into()),
                 }

@@ -5,29 +5,24 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use api_types::{AcceptedBatch, Answer, Batch, BatchSummary, Job, PipelineStep, ProblemKind};
+use api_types::{Answer, Batch, Job};
 use clap::{Args, Subcommand};
-use http_service::{ApiError, ApiRequest};
-use protocol::{JobId, JobState, WarningCode};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use protocol::{JobId, WarningCode};
 use text::text_of_bytes;
 
-use crate::commands::jobs::job::memory_flag;
 use crate::commands::jobs::retry::{self, JobChangeFlags};
 use crate::commands::list::{self, PageFlags};
-use crate::requests::client::{self, Client};
-use crate::results::chunks;
+use crate::requests::client::Client;
+use crate::requests::routes::{BATCHES, SHOWN_SLICE, SLICE, is_unknown, poll, read_summary};
+use crate::results::ends::{counts, memory_flag, step_counts, summary};
 use crate::results::items::{Counts, Items, text_of_counts};
-use crate::selection::lookup::batch::{BATCHES, resolve};
+use crate::selection::chunks;
+use crate::selection::lookup::batch::resolve;
 use crate::selection::lookup::short_id;
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, cell, local_time, row, safe};
 use crate::terminal::{meter, notes, warnings};
 
-/// Longest wait in one request. On a terminal it is shorter, so that the counts there are up to date.
-pub(crate) const SLICE: Duration = Duration::from_secs(20);
-pub(crate) const SHOWN_SLICE: Duration = Duration::from_secs(1);
 /// Most batches of some jobs that are asked for failing nodes, the newest first.
 const CHECKED_BATCHES: usize = 5;
 
@@ -100,62 +95,6 @@ pub(crate) async fn run(client: &Client, command: BatchCommand) -> Outcome {
     }
 }
 
-/// The answer about an id: a job, or what is answered of a batch.
-#[derive(Clone, Debug, Serialize)]
-#[serde(untagged, bound = "")]
-pub(crate) enum JobOrBatch<B = Batch> {
-    Job(Box<Answer<Job>>),
-    Batch(Box<Answer<B>>),
-}
-
-impl<B> JobOrBatch<B> {
-    /// Prints the warnings in the answer to a request that has made jobs.
-    pub(crate) fn print_warnings(&self) {
-        match self {
-            Self::Job(job) => warnings::print_with_older(&job.warnings, job.warning.as_ref()),
-            Self::Batch(batch) => {
-                let all: Vec<api_types::Warning> =
-                    serde_json::from_value(batch.json["warnings"].clone()).unwrap_or_default();
-                warnings::print(&all);
-            }
-        }
-    }
-}
-
-/// Sends a request about a job, or if there is none with this id, about the batch. With a verb and a key, it is a change.
-pub(crate) async fn of_job_or_batch<B: DeserializeOwned>(
-    client: &Client,
-    id: JobId,
-    change: Option<(&str, &str)>,
-) -> Result<JobOrBatch<B>, ApiError> {
-    let verb = change.map(|(verb, _)| format!("/{verb}")).unwrap_or_default();
-    let (of_job, of_batch) = (format!("/api/v1/jobs/{id}{verb}"), format!("{BATCHES}/{id}{verb}"));
-    let request = |path| match change {
-        Some((_, key)) => ApiRequest::post(path, key).with_patience(client::PATIENCE),
-        None => ApiRequest::get(path),
-    };
-    match client.api.json(request(&of_job)).await {
-        Err(error) if is_unknown(&error) => match client.api.json(request(&of_batch)).await {
-            Err(other) if is_unknown(&other) => Err(error),
-            answered => answered.map(JobOrBatch::Batch).map_err(|error| without_id(error, id)),
-        },
-        answered => answered.map(JobOrBatch::Job),
-    }
-}
-
-/// Takes the id of a batch out of its refusal, where it would be shown as that of a job.
-pub(crate) fn without_id(mut error: ApiError, batch: JobId) -> ApiError {
-    if let ApiError::Refused(problem) = &mut error {
-        problem.id.take_if(|id| *id == batch.to_string());
-    }
-    error
-}
-
-/// Returns true if no node knows the job or batch.
-pub(crate) fn is_unknown(error: &ApiError) -> bool {
-    matches!(error.kind(), Some(ProblemKind::NotFound | ProblemKind::Forgotten))
-}
-
 /// Waits for the end of a batch. Returns `None` if there is none with this id. With `is_shown`, a terminal shows the counts.
 pub(crate) async fn wait_for_end(
     client: &Client,
@@ -199,79 +138,6 @@ async fn all_item_counts(client: &Client, batch: JobId) -> Result<Option<Counts>
     let mut items = Items::of_batch(client, batch);
     while items.next().await?.is_some() {}
     Ok(Some(items.counts))
-}
-
-/// The batch when it has ended, or after this time.
-pub(crate) async fn poll(
-    client: &Client,
-    id: JobId,
-    slice: Duration,
-) -> Result<Box<Answer<Batch>>, ApiError> {
-    let path = format!("{BATCHES}/{id}?wait={}ms", slice.as_millis());
-    client.api.json(ApiRequest::get(&path).with_wait(slice).with_patience(client::PATIENCE)).await
-}
-
-/// Waits until a batch, or one step of it, has all its jobs. A step with `each` has a single one until its items are known.
-pub(crate) async fn wait_for_items(client: &Client, id: JobId, only: Option<&str>) -> Result<(), Failure> {
-    let may_grow = |step: &PipelineStep| {
-        let has_started = step.counts.get("running").is_some_and(|jobs| *jobs > 0);
-        only.is_none_or(|name| name == step.name)
-            && step.each
-            && step.total == 1
-            && !has_started
-            && !api_types::is_final(&step.state)
-    };
-    let mut run = pipeline_run(client, id).await?;
-    while run.is_some_and(|run| run.steps.iter().any(may_grow)) {
-        run = Some(poll(client, id, SHOWN_SLICE).await?);
-    }
-    Ok(())
-}
-
-/// The batch, if it is known and is the run of a pipeline.
-pub(crate) async fn pipeline_run(client: &Client, id: JobId) -> Result<Option<Box<Answer<Batch>>>, Failure> {
-    match client.get::<Box<Answer<Batch>>>(&format!("{BATCHES}/{id}")).await {
-        Err(error) if is_unknown(&error) => Ok(None),
-        answer => Ok(Some(answer?).filter(|batch| !batch.steps.is_empty())),
-    }
-}
-
-/// The counts of a step by state: `1 running, 19 succeeded (18 cached)`.
-pub(crate) fn step_counts(run: &Batch, step: &PipelineStep) -> String {
-    let stops_it = |other: &PipelineStep| step.after.contains(&other.name) && other.state != "succeeded";
-    if step.state == "failed" && run.steps.iter().any(stops_it) {
-        return "not started".to_string();
-    }
-    let count = |state: JobState| {
-        let jobs = step.counts.get(state.name()).filter(|jobs| **jobs > 0)?;
-        let cached =
-            (state == JobState::Succeeded && step.cached > 0).then(|| format!(" ({} cached)", step.cached));
-        Some(format!("{jobs} {}{}", state.name(), cached.unwrap_or_default()))
-    };
-    JobState::ALL.into_iter().filter_map(count).collect::<Vec<_>>().join(", ")
-}
-
-/// The state of a batch and its counts.
-pub(crate) fn summary(batch: &Batch) -> String {
-    format!("{}: {}", safe(&batch.state), counts(batch))
-}
-
-/// The counts of a batch by state, without zeros: `3 running, 397 succeeded`.
-fn counts(batch: &Batch) -> String {
-    let last = batch.final_job.iter().map(|last| format!("final job {}", safe(&last.state)));
-    batch.states().map(|(state, jobs)| format!("{jobs} {state}")).chain(last).collect::<Vec<_>>().join(", ")
-}
-
-/// What a retry of a batch did.
-pub(crate) fn retried(answer: &AcceptedBatch) -> String {
-    let last = if answer.final_job.is_some() { " and the final job" } else { "" };
-    format!("retried {}{last}, round {}", answer.ids.len(), cell(answer.round))
-}
-
-/// Older nodes have no summary, and commands can do without it.
-pub(crate) async fn read_summary(client: &Client, id: &str) -> BatchSummary {
-    let path = format!("{BATCHES}/{id}/summary?parts=1&stale=1");
-    client.api.json(ApiRequest::get(&path)).await.unwrap_or_default()
 }
 
 /// Prints the warnings of a batch's jobs, one for each code.
@@ -373,6 +239,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::results::ends::retried;
 
     fn read<T: serde::de::DeserializeOwned>(json: serde_json::Value) -> T {
         serde_json::from_value(json).unwrap()

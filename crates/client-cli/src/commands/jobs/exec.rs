@@ -3,8 +3,8 @@
 use clap::Args;
 
 use crate::commands::jobs::run;
-use crate::commands::jobs::submit::JobFlags;
 use crate::requests::client::Client;
+use crate::submission::job_flags::JobFlags;
 use crate::submission::job_options::JobOptions;
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output;
@@ -29,7 +29,7 @@ pub(crate) async fn run(client: &Client, flags: ExecFlags) -> Outcome {
         )));
     }
     let is_retried = flags.options.has_retry_flags();
-    let outcome = run::run(client, &job(flags.options, flags.command)).await;
+    let outcome = run::run(client, &JobFlags::of_command(flags.options, flags.command)).await;
     if let Ok(Exit::Job(_)) = &outcome
         && !is_retried
     {
@@ -38,20 +38,4 @@ pub(crate) async fn run(client: &Client, flags: ExecFlags) -> Outcome {
         );
     }
     outcome
-}
-
-/// The job that runs a command as typed: by default in the current folder, and once.
-pub(crate) fn job(mut options: JobOptions, command: Vec<String>) -> JobFlags {
-    if !options.after.has_inputs() {
-        options.files = options.files.or_here();
-    }
-    options.try_once();
-    JobFlags {
-        class: "sh".to_string(),
-        words: vec![protocol::EXEC_SCRIPT.to_string()],
-        script: None,
-        options,
-        arguments: command,
-        is_typed: true,
-    }
 }

@@ -7,10 +7,12 @@ use api_types::{Answer, Attempt, Job, NodeLoad, Outcome as JobOutcome, Placement
 use clap::Args;
 use text::{plain_text, text_of_bytes};
 
-use crate::commands::jobs::batch::{self, JobOrBatch};
+use crate::commands::jobs::batch;
 use crate::commands::jobs::results::plain::{self, Streams};
 use crate::commands::jobs::results::{self, ResultFlags};
 use crate::requests::client::Client;
+use crate::requests::routes::{self, JobOrBatch};
+use crate::results::ends::memory_flag;
 use crate::selection::{OneJob, SomeJobs};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, cell, local_time, row, safe};
@@ -35,15 +37,11 @@ pub struct OutputFlags {
     jobs: SomeJobs,
 }
 
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    text::parse_ms(text).map(Duration::from_millis).map_err(|error| error.to_string())
-}
-
 /// Runs `job ID…`.
 pub(crate) async fn show(client: &Client, jobs: &SomeJobs) -> Outcome {
     let mut all = Vec::new();
     for (index, id) in jobs.ids(client).await?.into_iter().enumerate() {
-        let found = batch::of_job_or_batch(client, id, None).await?;
+        let found = routes::of_job_or_batch(client, id, None).await?;
         if index > 0 && !client.json {
             output::line("")?;
         }
@@ -231,11 +229,6 @@ fn state(job: &Job, is_stopping: bool) -> String {
         return format!("{} (its node has not reported the end of its program yet)", job.state);
     }
     format!("{}{}", job.state, if job.held { " (held)" } else { "" })
-}
-
-/// The flag that sets this memory limit.
-pub(crate) fn memory_flag(bytes: u64) -> String {
-    format!("--memory {}", text::exact_size(bytes))
 }
 
 /// The use of processors by the last attempt.

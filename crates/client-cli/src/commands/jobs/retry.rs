@@ -7,7 +7,7 @@ mod stored_exclude;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use api_types::{AcceptedBatch, Answer, Batch, Job, JobFields, Retries, text_or_base64, to_json};
+use api_types::{AcceptedBatch, Answer, Batch, Job, JobFields, text_or_base64, to_json};
 use clap::{Arg, Args};
 use http_service::{ApiError, ApiRequest};
 use protocol::JobId;
@@ -17,9 +17,10 @@ use protocol::workdir_id;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use crate::commands::jobs::batch::{self, JobOrBatch};
 use crate::commands::jobs::{self, ChangeFlags};
 use crate::requests::client::{self, Client};
+use crate::requests::routes::{self, JobOrBatch};
+use crate::results::ends;
 use crate::selection::{SomeJobs, other_users};
 use crate::submission::files::read_script;
 use crate::submission::job_options::{ChangeableOptions, JobOptions, pair};
@@ -182,22 +183,12 @@ pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
     }
 }
 
-/// Tells how to type `command` for the retry of a job that has ended, if a node knows of one.
-pub(crate) async fn advice(client: &Client, job: &Job, command: &str) -> Option<String> {
-    if job.has_succeeded() {
-        return None;
-    }
-    let retries: Retries = client.get(&format!("/api/v1/jobs/{}/retries", job.id)).await.ok()?;
-    let retry = retries.ids.first()?;
-    Some(safe(&format!("{} was retried as a new job: understudy {command} {retry}", job.id)))
-}
-
 /// The jobs that run again. Of batches, only those of pipelines are read.
 async fn selected_jobs(client: &Client, jobs: &SomeJobs) -> Result<Vec<Job>, Failure> {
     let mut selected = Vec::new();
     if jobs.are_named() {
         for id in jobs.ids(client).await? {
-            match batch::of_job_or_batch::<Batch>(client, id, None).await? {
+            match routes::of_job_or_batch::<Batch>(client, id, None).await? {
                 JobOrBatch::Job(job) => selected.push(Job::clone(&job)),
                 JobOrBatch::Batch(run) => selected.extend(pipeline::unsuccessful(client, &run).await?),
             }
@@ -229,7 +220,7 @@ async fn resubmit_named(client: &Client, jobs: &SomeJobs, route: &str, body: &Va
         match answer {
             answer if client.json => answers.push(answer),
             JobOrBatch::Job(job) => print(&job)?,
-            JobOrBatch::Batch(batch) => output::line(&batch::retried(&batch))?,
+            JobOrBatch::Batch(batch) => output::line(&ends::retried(&batch))?,
         }
     }
     if client.json {
@@ -257,9 +248,9 @@ async fn resubmit(
 ) -> Result<JobOrBatch<AcceptedBatch>, Failure> {
     let key = client::new_key()?;
     let answer = match post(client, &format!("/api/v1/jobs/{id}/{route}"), &key, body).await {
-        Err(error) if batch::is_unknown(&error) => {
+        Err(error) if routes::is_unknown(&error) => {
             match post(client, &format!("/api/v1/batches/{id}/resubmit"), &key, body).await {
-                Err(other) if batch::is_unknown(&other) => Err(error),
+                Err(other) if routes::is_unknown(&other) => Err(error),
                 answered => answered.map(JobOrBatch::Batch),
             }
         }
@@ -284,7 +275,7 @@ pub(crate) async fn of_batch(
     let answer: Answer<AcceptedBatch> = if changes.is_empty() {
         let (path, key) = (format!("{path}/retry{query}"), client::new_key()?);
         let sent = client.api.json(ApiRequest::post(&path, &key).with_patience(client::PATIENCE)).await;
-        sent.map_err(|error| batch::without_id(error, id))?
+        sent.map_err(|error| routes::without_id(error, id))?
     } else {
         if pipeline::change_results(&changes) {
             let selected = pipeline::unsuccessful(client, &batch).await?;
@@ -292,10 +283,10 @@ pub(crate) async fn of_batch(
         }
         let (path, key) = (format!("{path}/resubmit{query}"), client::new_key()?);
         let sent = post(client, &path, &key, &Value::Object(changes)).await;
-        sent.map_err(|error| client::of_newer_route(batch::without_id(error, id)))?
+        sent.map_err(|error| client::of_newer_route(routes::without_id(error, id)))?
     };
     warnings::print(&answer.warnings);
-    client.print(&answer, |answer| output::line(&batch::retried(answer)))
+    client.print(&answer, |answer| output::line(&ends::retried(answer)))
 }
 
 async fn post<T: DeserializeOwned>(

@@ -11,13 +11,13 @@ use protocol::JobId;
 use protocol::WarningCode;
 use protocol::why::WhyCode;
 
-use crate::commands::jobs::job;
-use crate::commands::jobs::submit::{JobFlags, StdinNotice, print_start, submit};
 use crate::requests::client::Client;
+use crate::results::ends::{exit_of, print_failure};
 use crate::results::missing_file::MissingFile;
 use crate::results::target::{ResultFiles, Target};
 use crate::results::{follow, whole_output};
-use crate::terminal::exit::{Exit, Outcome};
+use crate::submission::job_flags::{JobFlags, StdinNotice, print_start, submit};
+use crate::terminal::exit::Outcome;
 use crate::terminal::{interrupt, notes, output, warnings};
 
 /// Time after which the user is told why a job has not started.
@@ -168,59 +168,4 @@ fn print_problems(job: &Job) {
         notes::print(&format!("the job had {times} attempts; see: understudy job {}", output::safe(&job.id)));
     }
     print_failure(job, "job");
-}
-
-/// Says how a job has ended, unless it has succeeded. `name` stands for the job.
-pub(crate) fn print_failure(job: &Job, name: &str) {
-    if !job.has_succeeded() {
-        let error =
-            job.result.as_ref().and_then(|result| result.error.as_ref()).map(|text| format!(": {text}"));
-        let text = format!(
-            "{name} {} ({}){}",
-            job.state,
-            output::cell(job.reason.as_ref()),
-            error.unwrap_or_default()
-        );
-        output::print_notice(&output::with_commands(&text));
-    }
-    if let Some(bytes) = job.suggested_memory_bytes {
-        output::print_notice(&format!("try {}", job::memory_flag(bytes)));
-    }
-}
-
-/// The exit code of the job if it has one. Otherwise 128 + the number of
-/// the signal that ended it, as in shells, or the code for its state.
-pub(crate) fn exit_of(job: &Job) -> Exit {
-    if job.has_succeeded() {
-        return Exit::Ok;
-    }
-    let last = job.attempts.last();
-    let code = job.result.as_ref().and_then(|result| result.exit_code).or_else(|| last?.exit_code);
-    let signal = last.and_then(|last| last.signal).map(|signal| signal + 128);
-    let exit_code = code.or(signal).and_then(|code| u8::try_from(code).ok()).filter(|code| *code != 0);
-    match exit_code {
-        Some(code) if job.state == "failed" => Exit::Job(code),
-        _ => Exit::JobFailed,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn the_code_is_the_jobs_own_where_it_has_one() {
-        let cases = [
-            (json!({"state":"succeeded","result":{"exit_code":0}}), 0),
-            (json!({"state":"failed","reason":"exit","result":{"exit_code":7}}), 7),
-            (json!({"state":"failed","result":{"exit_code":null},"attempts":[{"signal":9}]}), 137),
-            (json!({"state":"failed","reason":"timeout","result":null,"attempts":[]}), 3),
-            (json!({"state":"cancelled","result":{"exit_code":7}}), 3),
-        ];
-        for (job, code) in cases {
-            assert_eq!(exit_of(&serde_json::from_value(job.clone()).unwrap()).code(), code, "{job}");
-        }
-    }
 }

@@ -15,14 +15,15 @@ use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use self::tally::{Problems, Tally};
-use crate::commands::jobs::batch::{self, JobOrBatch};
-use crate::commands::jobs::job;
-use crate::commands::jobs::results::{self, Run};
+use crate::commands::jobs::batch;
 use crate::requests::client::{self, Client};
-use crate::results::chunks;
+use crate::requests::routes::{self, JobOrBatch};
+use crate::results;
+use crate::results::ends;
 use crate::results::items::Items;
 use crate::selection::lookup::parse_id;
-use crate::selection::{Filters, SelectedJob, SomeJobs};
+use crate::selection::runs::Run;
+use crate::selection::{Filters, SelectedJob, SomeJobs, chunks};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, safe};
 use crate::terminal::{interrupt, meter, notes};
@@ -44,7 +45,7 @@ const BAR_WIDTH: usize = 30;
 #[derive(Debug, Args)]
 pub struct WaitFlags {
     /// Longest wait, such as 30s; exit code 4 when it is over [default: none]
-    #[arg(long, value_name = "DURATION", value_parser = job::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::terminal::parse_duration)]
     timeout: Option<Duration>,
     #[command(flatten)]
     jobs: SomeJobs,
@@ -88,7 +89,7 @@ pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
 async fn name_retries(client: &Client, ended: &[JobOrBatch]) {
     let jobs = ended.iter().filter_map(|one| if let JobOrBatch::Job(job) = one { Some(job) } else { None });
     for job in jobs.filter(|job| !job.has_succeeded()).take(NAMED_RETRIES) {
-        if let Some(advice) = super::retry::advice(client, job, "wait").await {
+        if let Some(advice) = ends::retry_advice(client, job, "wait").await {
             notes::print(&advice);
         }
     }
@@ -188,11 +189,11 @@ impl<'a> Ends<'a> {
         let (client, is_shown) = (self.client, notes::shows_progress());
         let mut slice = Duration::ZERO;
         loop {
-            let batch = match batch::poll(client, id, slice).await {
-                Err(error) if batch::is_unknown(&error) || client::lacks_route(&error) => return Ok(None),
+            let batch = match routes::poll(client, id, slice).await {
+                Err(error) if routes::is_unknown(&error) || client::lacks_route(&error) => return Ok(None),
                 answered => answered?,
             };
-            slice = if is_shown { batch::SHOWN_SLICE } else { batch::SLICE };
+            slice = if is_shown { routes::SHOWN_SLICE } else { routes::SLICE };
             self.not_ended = match batch.total + u32::from(batch.final_job.is_some()) {
                 1 => format!("{id} has not ended yet"),
                 jobs => format!("the {jobs} jobs have not all ended yet"),
@@ -268,7 +269,7 @@ impl<'a> Ends<'a> {
         let wait = |id: JobId| async move {
             match client.api.wait_for_end(id, None).await {
                 Ok(job) => Ok::<_, Failure>((id, JobOrBatch::Job(Box::new(job.unwrap_or_default())))),
-                Err(error) if batch::is_unknown(&error) => {
+                Err(error) if routes::is_unknown(&error) => {
                     let ended = batch::wait_for_end(client, id, is_single).await?;
                     ended.map(|batch| (id, JobOrBatch::Batch(batch))).ok_or_else(|| error.into())
                 }

@@ -4,12 +4,10 @@ use api_types::{People, Person, PersonFields};
 use clap::Subcommand;
 use http_service::{ApiRequest, secret};
 
-use super::removal;
+use super::removal::{self, PATH};
 use crate::requests::client::{self, Client, PATIENCE, encoded};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, row, safe};
-
-pub(super) const PATH: &str = "/api/v1/people";
 
 /// Subcommands of `people`.
 #[derive(Debug, Subcommand)]

@@ -6,8 +6,8 @@ use http_service::ApiRequest;
 use http_service::invitation::{InvitationCode, invitation_id};
 use protocol::WarningCode;
 
-use crate::commands::cluster::nodes;
 use crate::requests::client::{self, Client, PATIENCE, encoded};
+use crate::requests::routes;
 use crate::terminal::exit::{Failure, Outcome};
 use crate::terminal::output::{self, cell, local_time, quoted, row, safe};
 use crate::terminal::warnings;
@@ -83,7 +83,7 @@ async fn isolation_warning(client: &Client, made: &Invitation) -> Option<String>
     let (Some(user), Some(role @ ("submit" | "own"))) = (&made.user, made.role.as_deref()) else {
         return None;
     };
-    let nodes = nodes::reported(client).await.ok()?;
+    let nodes = routes::reported(client).await.ok()?;
     let names = api_types::unisolated(&nodes)?;
     let consequence = if role == "submit" {
         format!(

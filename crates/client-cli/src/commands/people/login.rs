@@ -87,14 +87,14 @@ fn log_in(address: &str, invitation: &str, name: Option<&str>) -> Result<(), Fai
         applicant: Applicant::Person(secret::hash_text(token.as_bytes())),
     };
     let admission =
-        crate::block_on(async { code.apply(address, &application).await.map_err(Failure::error) })?;
+        client::block_on(async { code.apply(address, &application).await.map_err(Failure::error) })?;
     let Admission { authority, replicas, person, .. } = admission;
     let (person, role) = person.unwrap_or_default();
     let usual = || Login::named(Login::name_for(&person, address).trim_start_matches('.'));
     let login = name.map_or_else(usual, Login::named)?;
     let addresses = [address.to_string()].into_iter().chain(replicas.into_iter().map(|replica| replica.http));
     login.save(&addresses.collect::<Vec<_>>(), &token, &authority)?;
-    crate::block_on(until_known(&login))?;
+    client::block_on(until_known(&login))?;
     output::line(&safe(&format!(
         "logged in as {person}, with the role {role}; commands and Python use the login {} from now on",
         login.name

@@ -5,13 +5,13 @@ use http_service::{ApiRequest, Role};
 use serde::Serialize;
 use text::counted;
 
-use super::accounts::PATH;
 use crate::commands::jobs::{self, BATCH_JOBS};
 use crate::commands::schedule;
 use crate::requests::client::{Client, PATIENCE, encoded};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, quoted, safe};
 
+pub(super) const PATH: &str = "/api/v1/people";
 const OPEN_STATES: &str = "scheduled,blocked,queued,running";
 /// Most attempts to end the work. Pipelines make jobs meanwhile, and other nodes accept a removed token for about a second.
 const ROUNDS: usize = 5;

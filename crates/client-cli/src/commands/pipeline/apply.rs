@@ -11,10 +11,10 @@ use protocol::limits::SCHEDULE_NAME_BYTES;
 use serde_json::{Value, json};
 use system::clock::wall_ms;
 
-use crate::commands::jobs::batch;
 use crate::commands::schedule;
 use crate::pipeline::file::{PipelineFile, SCHEDULE_KEYS};
 use crate::requests::client::{Client, encoded};
+use crate::requests::routes;
 use crate::submission::client_fields;
 use crate::submission::files::inputs::Uploads;
 use crate::terminal::exit::{Exit, Failure, Outcome};
@@ -34,9 +34,9 @@ pub struct ApplyFlags {
 pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
     let mut file = PipelineFile::read(&flags.file)?;
     let name = schedule_name(&file)?;
-    let path = format!("{}/{}", schedule::SCHEDULES, encoded(&name));
+    let path = format!("{}/{}", routes::SCHEDULES, encoded(&name));
     let mut stored = match client.get::<Answer<Schedule>>(&path).await {
-        Err(error) if batch::is_unknown(&error) => None,
+        Err(error) if routes::is_unknown(&error) => None,
         answer => Some(answer?),
     };
     if stored.as_ref().is_some_and(|stored| stored.pipeline.is_none()) {

@@ -8,9 +8,9 @@ use protocol::stored_file::overlap;
 use protocol::submit::is_file_name;
 use serde_json::{Map, Value};
 
-use crate::commands::jobs::{job, results};
 use crate::requests::client::Client;
-use crate::selection::Filters;
+use crate::results::ends;
+use crate::selection::{Filters, runs};
 use crate::submission::client_fields;
 use crate::terminal::exit::Failure;
 use crate::terminal::interrupt;
@@ -27,7 +27,7 @@ const MISSING: [&str; 4] = ["No such file", "Directory nonexistent", "not found"
 
 /// Says why jobs of a step have failed. Returns true if one could not get its inputs.
 pub(super) async fn print(client: &Client, run: JobId, step: &str, folder: &Path) -> Result<bool, Failure> {
-    let mut failed = results::newest_jobs(client, &Filters::of_step(run, step)).await?;
+    let mut failed = runs::newest_jobs(client, &Filters::of_step(run, step)).await?;
     failed.retain(|job| job.state == "failed");
     for listed in failed.iter().take(SHOWN_FAILURES) {
         if listed.reason.as_deref() == Some("dependency") {
@@ -44,7 +44,7 @@ pub(super) async fn print(client: &Client, run: JobId, step: &str, folder: &Path
         output::print_notice(&safe(&format!("step {step} failed{item}: {error} (job {})", job.id)));
         let tail = text::plain_text(result.stderr_tail.as_deref().unwrap_or_default());
         let advice = match job.suggested_memory_bytes {
-            Some(bytes) => Some(format!("retry with {}", job::memory_flag(bytes))),
+            Some(bytes) => Some(format!("retry with {}", ends::memory_flag(bytes))),
             None if result.exit_code == Some(BROKEN_PIPE_CODE) => Some(BROKEN_PIPE_ADVICE.to_string()),
             None => {
                 let fields = client.get(&format!("/api/v1/jobs/{}/fields", job.id)).await;

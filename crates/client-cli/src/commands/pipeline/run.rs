@@ -8,11 +8,13 @@ use clap::Args;
 use protocol::JobId;
 
 use super::failures;
-use crate::commands::jobs::{batch, results};
 use crate::pipeline::file::PipelineFile;
 use crate::pipeline::old_results;
 use crate::pipeline::step::Step;
 use crate::requests::client::{self, Client};
+use crate::requests::routes;
+use crate::results;
+use crate::results::ends;
 use crate::results::target::Target;
 use crate::selection::Filters;
 use crate::selection::lookup::parse_id;
@@ -111,7 +113,7 @@ pub(super) async fn run(client: &Client, flags: RunFlags) -> Outcome {
 }
 
 async fn print_warnings(client: &Client, run: &Batch) {
-    let mut all = batch::read_summary(client, &run.id).await.warnings;
+    let mut all = routes::read_summary(client, &run.id).await.warnings;
     all.iter_mut().for_each(api_types::Warning::adapt_to_step);
     warnings::print(&all);
 }
@@ -132,8 +134,8 @@ fn print_plan(file: &PipelineFile, json: bool) -> Outcome {
 async fn follow(client: &Client, id: JobId) -> Result<Box<Answer<Batch>>, Failure> {
     let (mut printed, is_live) = (BTreeSet::new(), !client.json && notes::shows_progress());
     loop {
-        let run = batch::poll(client, id, batch::SHOWN_SLICE).await?;
-        let line = |step: &PipelineStep| format!("{}: {}", safe(&step.name), batch::step_counts(&run, step));
+        let run = routes::poll(client, id, routes::SHOWN_SLICE).await?;
+        let line = |step: &PipelineStep| format!("{}: {}", safe(&step.name), ends::step_counts(&run, step));
         let (ended, open): (Vec<_>, Vec<_>) = run.steps.iter().partition(|step| is_final(&step.state));
         if is_live {
             meter::redraw("");

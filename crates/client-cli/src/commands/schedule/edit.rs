@@ -10,10 +10,11 @@ use http_service::{ApiError, ApiRequest};
 use protocol::submit::{EXCLUDE_FIELD, replaced_by};
 use serde_json::{Map, Value};
 
-use super::{SCHEDULES, add_command, print_times_and_folder, print_with_warning};
-use crate::commands::jobs::submit::{JobFlags, StdinNotice, is_program};
+use super::{add_command, print_times_and_folder, print_with_warning};
 use crate::requests::client::{Client, encoded};
+use crate::requests::routes::SCHEDULES;
 use crate::submission::files::{current_folder, exclude};
+use crate::submission::job_flags::{JobFlags, StdinNotice, is_program};
 use crate::submission::job_options::JobOptions;
 use crate::submission::{client_fields, shell_text};
 use crate::terminal::exit::{Failure, Outcome};

@@ -18,8 +18,9 @@ use serde_json::{Value, json};
 use system::clock::wall_ms;
 
 use super::SCHEDULES;
-use crate::commands::jobs::batch;
 use crate::requests::client::{Client, encoded};
+use crate::requests::routes;
+use crate::selection::person;
 use crate::submission::client_fields;
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, safe};
@@ -65,7 +66,7 @@ struct Import<'a> {
 
 pub(super) async fn run(client: &Client, flags: &ImportFlags) -> Outcome {
     let lines = read(&flags.file)?;
-    let prefix = flags.prefix.clone().unwrap_or_else(|| format!("cron-{}", client_fields::user_or_account()));
+    let prefix = flags.prefix.clone().unwrap_or_else(|| format!("cron-{}", person::user_or_account()));
     let mut earlier = names::imported(client, &prefix).await?;
     let mut names = names::take_names(&prefix, &lines, &mut earlier);
     let placement = Placement::read(client, &flags.placement).await?;
@@ -156,7 +157,7 @@ impl Import<'_> {
     /// `None` if there is no such schedule.
     async fn stored(&self, name: &str) -> Result<Option<Value>, Failure> {
         match self.client.get::<Value>(&path_of(name)).await {
-            Err(error) if batch::is_unknown(&error) => Ok(None),
+            Err(error) if routes::is_unknown(&error) => Ok(None),
             answer => Ok(Some(answer?)),
         }
     }
@@ -250,7 +251,7 @@ fn definition(
     variables: &Variables,
     stored: Option<Value>,
 ) -> Result<Value, String> {
-    let new = || json!({"catch_up": "none", "job": {"max_attempts": 1, "user": client_fields::user()}});
+    let new = || json!({"catch_up": "none", "job": {"max_attempts": 1, "user": person::user()}});
     let mut schedule = stored.unwrap_or_else(new);
     let named = Some(variables.get("CRON_TZ")).filter(|zone| !zone.is_empty()).or(flags.timezone.as_deref());
     let had_variable = schedule["job"]["env"]["CRON_TZ"].as_str().is_some_and(|zone| !zone.is_empty());

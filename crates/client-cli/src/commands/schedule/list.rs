@@ -5,8 +5,9 @@ use http_service::ApiError;
 use protocol::JobSpec;
 use serde_json::{Value, json};
 
-use super::{SCHEDULES, pause_text};
+use super::pause_text;
 use crate::requests::client::{self, Client, with_query};
+use crate::requests::routes::SCHEDULES;
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, cell, row};
 

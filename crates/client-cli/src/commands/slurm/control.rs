@@ -15,8 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::queue::{NAMED_JOBS, UNKNOWN_JOB, find};
 use super::runner::Running;
 use super::{about, ask, details, print, user};
-use crate::block_on;
-use crate::requests::client::{self, ApiClient, Client, PATIENCE, new_key};
+use crate::requests::client::{self, ApiClient, Client, PATIENCE, block_on, new_key};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 
 pub(super) async fn scancel(client: &Client, options: &Options) -> Outcome {

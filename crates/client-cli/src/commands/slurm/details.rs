@@ -10,8 +10,8 @@ use serde_json::Value;
 use slurm::record::{Details, Record};
 
 use super::user;
-use crate::commands::jobs::batch;
 use crate::requests::client::{Client, with_query};
+use crate::requests::routes;
 use crate::terminal::exit::Failure;
 
 /// Most requests for time limits at once.
@@ -48,7 +48,7 @@ async fn add_limits(client: &Client, records: &mut [Record]) -> Result<(), Failu
     while let Some((key, answer)) = answers.next().await {
         let fields = match answer {
             // It was deleted meanwhile.
-            Err(error) if batch::is_unknown(&error) => continue,
+            Err(error) if routes::is_unknown(&error) => continue,
             answer => answer?,
         };
         if let Some(Ok(ms)) = fields["timeout"].as_str().map(text::parse_seconds_or_duration_ms) {
@@ -89,9 +89,7 @@ async fn lacks_folder(client: &Client, why: &Why) -> bool {
     if !why.nodes.iter().flat_map(|node| &node.reasons).any(|reason| reason.code == "workdir") {
         return false;
     }
-    crate::commands::cluster::nodes::reported(client)
-        .await
-        .is_ok_and(|nodes| slurm::nodes::all_lack_folder(why, &nodes))
+    routes::reported(client).await.is_ok_and(|nodes| slurm::nodes::all_lack_folder(why, &nodes))
 }
 
 /// The warning if no node turns out to have the folder of the new job with this number, or the rights for it. Only the first job that

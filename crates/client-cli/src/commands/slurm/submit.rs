@@ -17,9 +17,9 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::runner::Running;
 use super::{about, ask, control, details, environment, host, mpi, print, queue, user};
-use crate::commands::jobs::run;
 use crate::requests::client::{Client, PATIENCE, new_key};
-use crate::results::{follow, whole_output};
+use crate::requests::routes;
+use crate::results::{ends, follow, whole_output};
 use crate::selection::lookup::parse_id;
 use crate::submission::stdin;
 use crate::terminal::exit::{Exit, Failure, Outcome};
@@ -136,11 +136,8 @@ async fn submit(
     work: &Work,
 ) -> Result<Submitted, Failure> {
     let options = &with_host_files(options);
-    let nodes = if request::depends_on_nodes(options)? {
-        crate::commands::cluster::nodes::reported(client).await?
-    } else {
-        Vec::new()
-    };
+    let nodes =
+        if request::depends_on_nodes(options)? { routes::reported(client).await? } else { Vec::new() };
     let request = Request::new(options, work, &origin(options)?, &nodes)?;
     warn(command, options, &request.ignored.all());
     warn(command, options, slurm::mpi::script_warning(&work.script).as_slice());
@@ -242,7 +239,7 @@ pub(super) async fn srun(client: &Client, typed: &[String]) -> Outcome {
                 output::with_commands(why)
             ));
         }
-        Ok(run::exit_of(&job))
+        Ok(ends::exit_of(&job))
     };
     tokio::select! {
         outcome = attend => return outcome,

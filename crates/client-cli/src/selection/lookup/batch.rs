@@ -5,11 +5,10 @@ use protocol::JobId;
 
 use super::{JobRef, find_number, names, parse_id};
 use crate::requests::client::{self, Client, MAX_ITEMS};
+use crate::requests::routes::BATCHES;
 use crate::terminal::exit::Failure;
 use crate::terminal::output::safe;
 
-/// Path of all batches.
-pub(crate) const BATCHES: &str = "/api/v1/batches";
 /// Most ids in one query.
 pub(super) const QUERY_IDS: usize = 100;
 

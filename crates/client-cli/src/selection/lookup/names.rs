@@ -18,13 +18,12 @@ use protocol::schedule::LABEL;
 use protocol::{JobId, WarningCode};
 
 use super::{JobRef, Person, batch, find_number, parse_id, short_name};
-use crate::commands::schedule::SCHEDULES;
 use crate::requests::client::{Client, MAX_ITEMS, encoded, with_query};
+use crate::requests::routes::{self, JOBS, SCHEDULES};
 use crate::terminal::exit::Failure;
 use crate::terminal::output::{quoted, safe};
 use crate::terminal::{notes, warnings};
 
-const JOBS: &str = "/api/v1/jobs";
 /// A part of an id that is shorter than the pages show it may be a name that matches by chance.
 const SHOWN_CHARS: usize = 5;
 
@@ -275,7 +274,7 @@ async fn is_same_pipeline(client: &Client, first_job: &Job, of_schedule: &Job) -
     if of_schedule.batch.is_none() || owner(first_job) != owner(of_schedule) {
         return Ok(false);
     }
-    let batch: Batch = client.get(&format!("{}/{id}", batch::BATCHES)).await?;
+    let batch: Batch = client.get(&format!("{}/{id}", routes::BATCHES)).await?;
     Ok(!batch.steps.is_empty())
 }
 

@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 
 use api_types::{InvitationFields, NodeChange, Nodes};
 use client_cli::client::{Client, PATIENCE};
-use client_cli::commands::cluster::nodes::{self, node_path};
+use client_cli::commands::cluster::nodes::node_path;
 use client_cli::commands::people::invite;
 use client_cli::exit::{Exit, Failure, Outcome};
 use client_cli::output;
+use client_cli::requests::routes;
 use http_service::{ApiClient, ApiRequest};
 use nix::unistd::{User, geteuid};
 use node::settings::{GpuSettings, Settings};
@@ -103,7 +104,7 @@ pub(super) async fn tell(
     let client = local_client(settings)?;
     until_ready(&client, service_user.is_some()).await?;
     // The user's next command shall find this node with its slots. An error here does not make it less ready.
-    let _ = nodes::reported(&client).await;
+    let _ = routes::reported(&client).await;
     let done = match set_up {
         SetUp::Founded => "has begun a new cluster",
         SetUp::FoundedAgain => "is ready. It has begun a new, empty cluster",

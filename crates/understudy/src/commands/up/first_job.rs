@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use api_types::{Answer, Job, JobFields, Status};
 use client_cli::client::{self, Client};
-use client_cli::commands::cluster::nodes;
 use client_cli::exit::Failure;
 use client_cli::output;
+use client_cli::requests::routes;
 use client_cli::selection::lookup::parse_id;
 use http_service::ApiRequest;
 use serde::Serialize;
@@ -140,7 +140,7 @@ async fn wait_for_voters(client: &Client, plan: &Plan) -> Result<(), Failure> {
         };
         if is_complete && client.api.send(ApiRequest::get("/readyz")).await.is_ok() {
             // The status may be from before the election, when no node counts as unconfirmed.
-            nodes::reported(client).await?;
+            routes::reported(client).await?;
             return Ok(());
         }
         let now = Instant::now();

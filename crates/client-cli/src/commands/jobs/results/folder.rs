@@ -10,10 +10,11 @@ use protocol::WarningCode;
 use text::counted;
 use tokio::sync::{Mutex, watch};
 
-use super::{CONCURRENCY, ResultFlags, no_match, stopped, whole};
+use super::ResultFlags;
 use crate::requests::client::Client;
 use crate::results::items::Items;
 use crate::results::target::{ChunkFiles, ResultFiles, Target};
+use crate::results::{CONCURRENCY, no_match, stopped, whole};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, safe};
 use crate::terminal::warnings;

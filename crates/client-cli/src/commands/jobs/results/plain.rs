@@ -7,14 +7,13 @@ use api_types::{Item, ItemOutput, Job, WarningCounts};
 use protocol::WarningCode;
 use text::counted;
 
-use super::{Run, all_jobs, merge_retries, no_match};
-use crate::commands::jobs::retry;
-use crate::commands::jobs::run::print_failure;
 use crate::requests::client::Client;
+use crate::results::ends::{self, print_failure};
 use crate::results::items::Items;
-use crate::results::{chunks, follow};
-use crate::selection::SomeJobs;
+use crate::results::{follow, no_match};
 use crate::selection::lookup::parse_id;
+use crate::selection::runs::{Run, all_jobs, merge_retries};
+use crate::selection::{SomeJobs, chunks};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::{output, warnings};
 
@@ -172,7 +171,7 @@ impl Printer<'_> {
         {
             print_failure(&ended, &format!("job {job}"));
             if self.are_named
-                && let Some(advice) = retry::advice(self.client, &ended, "output --follow").await
+                && let Some(advice) = ends::retry_advice(self.client, &ended, "output --follow").await
             {
                 output::print_notice(&advice);
             }

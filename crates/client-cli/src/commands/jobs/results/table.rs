@@ -8,9 +8,9 @@ use protocol::WarningCode;
 use text::counted;
 
 use super::values::{self, PendingRows};
-use super::{CONCURRENCY, no_match, whole};
 use crate::requests::client::Client;
 use crate::results::items::Items;
+use crate::results::{CONCURRENCY, no_match, whole};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::{output, warnings};
 

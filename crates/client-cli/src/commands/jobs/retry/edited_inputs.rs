@@ -12,8 +12,8 @@ use protocol::stored_file::{TOP_FOLDER, is_within};
 use protocol::{FileSum, WarningCode};
 use serde_json::{Map, Value};
 
-use crate::commands::jobs::batch::{self, JobOrBatch};
 use crate::requests::client::Client;
+use crate::requests::routes::{self, JobOrBatch};
 use crate::selection::{Filters, SomeJobs};
 use crate::terminal::output::quoted;
 use crate::terminal::warnings;
@@ -49,7 +49,7 @@ async fn examples(client: &Client, jobs: &SomeJobs) -> Option<Vec<Job>> {
     let mut filters = Vec::new();
     if jobs.are_named() {
         for id in jobs.ids(client).await.ok()?.into_iter().take(COMPARED_JOBS) {
-            match batch::of_job_or_batch::<Batch>(client, id, None).await.ok()? {
+            match routes::of_job_or_batch::<Batch>(client, id, None).await.ok()? {
                 JobOrBatch::Job(job) => found.push(Job::clone(&job)),
                 JobOrBatch::Batch(_) => filters.push(Filters::of_batch(id)),
             }

@@ -10,11 +10,11 @@ use protocol::stored_file::overlap;
 use serde_json::Value;
 use text::counted;
 
-use crate::commands::jobs::{batch, results};
 use crate::pipeline::step::Fields;
 use crate::requests::client::Client;
-use crate::selection::Filters;
+use crate::requests::routes;
 use crate::selection::lookup::parse_id;
+use crate::selection::{Filters, runs};
 use crate::terminal::exit::Failure;
 use crate::terminal::output::safe;
 use crate::terminal::warnings;
@@ -35,7 +35,7 @@ pub(crate) async fn unsuccessful(client: &Client, run: &Batch) -> Result<Vec<Job
     if run.steps.is_empty() {
         return Ok(Vec::new());
     }
-    let mut jobs = results::newest_jobs(client, &Filters::of_batch(parse_id(&run.id)?)).await?;
+    let mut jobs = runs::newest_jobs(client, &Filters::of_batch(parse_id(&run.id)?)).await?;
     jobs.retain(|job| job.state != "succeeded");
     Ok(jobs)
 }
@@ -45,7 +45,7 @@ pub(crate) async fn prepare(client: &Client, jobs: &[Job], changes: &mut Fields)
     let with_step = jobs.iter().filter(|job| job.labels.contains_key("step"));
     let mut runs = BTreeMap::new();
     for id in with_step.filter_map(|job| job.batch.as_ref()).collect::<BTreeSet<_>>() {
-        runs.extend(batch::pipeline_run(client, parse_id(id)?).await?.map(|run| (id, run)));
+        runs.extend(routes::pipeline_run(client, parse_id(id)?).await?.map(|run| (id, run)));
     }
     let step_of = |job: &Job| {
         let steps = &runs.get(job.batch.as_ref()?)?.steps;

@@ -8,8 +8,8 @@ use protocol::level::EXCLUDE_LEVEL;
 use protocol::stored_file::overlap;
 use serde_json::Value;
 
-use crate::commands::jobs::batch::{self, JobOrBatch};
 use crate::requests::client::Client;
+use crate::requests::routes::{self, JobOrBatch};
 use crate::selection::lookup::parse_id;
 use crate::selection::{Filters, SomeJobs};
 use crate::submission::files::{FileFlags, exclude};
@@ -34,7 +34,7 @@ pub(super) async fn combined(
     let mut found = Found::default();
     if jobs.are_named() {
         for id in jobs.ids(client).await? {
-            match batch::of_job_or_batch::<Batch>(client, id, None).await? {
+            match routes::of_job_or_batch::<Batch>(client, id, None).await? {
                 JobOrBatch::Job(job) => found.add(Job::clone(&job)),
                 JobOrBatch::Batch(_) => drop(found.batches.insert(id.to_string())),
             }

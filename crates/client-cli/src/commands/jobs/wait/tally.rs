@@ -8,6 +8,7 @@ use api_types::{Batch, Item, Job, WarningCounts};
 
 use crate::commands::jobs::batch;
 use crate::requests::client::Client;
+use crate::results::ends;
 use crate::results::items::{Counts, Items, text_of_counts};
 use crate::results::missing_file::MissingFile;
 use crate::selection::lookup::parse_id;
@@ -103,8 +104,8 @@ impl Tally {
         place: usize,
         batch: Batch,
     ) -> Result<(), Failure> {
-        let (id, mut summary) = (parse_id(&batch.id)?, batch::summary(&batch));
-        if crate::results::chunks::is_chunked(client, id).await? && !client.json {
+        let (id, mut summary) = (parse_id(&batch.id)?, ends::summary(&batch));
+        if crate::selection::chunks::is_chunked(client, id).await? && !client.json {
             let mut items = Items::of_batch(client, id);
             items.filter.only_problems = true;
             while let Some(item) = items.next().await? {

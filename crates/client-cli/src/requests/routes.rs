@@ -1,0 +1,136 @@
+//! The routes that several files use.
+
+use std::time::{Duration, Instant};
+
+use api_types::{Answer, Batch, BatchSummary, Job, Node, Nodes, PipelineStep, ProblemKind};
+use http_service::{ApiError, ApiRequest};
+use protocol::JobId;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::requests::client::{self, Client};
+use crate::terminal::exit::Failure;
+use crate::terminal::warnings;
+
+pub(crate) const JOBS: &str = "/api/v1/jobs";
+pub(crate) const BATCHES: &str = "/api/v1/batches";
+pub(crate) const SCHEDULES: &str = "/api/v1/schedules";
+
+/// Longest wait in one request. On a terminal it is shorter, so that the counts there are up to date.
+pub(crate) const SLICE: Duration = Duration::from_secs(20);
+pub(crate) const SHOWN_SLICE: Duration = Duration::from_secs(1);
+/// By then, a node that has not reported to the leader counts as silent.
+const REPORT_TIMEOUT: Duration = Duration::from_millis(2 * protocol::limits::LIVENESS_MS);
+const REPORT_POLL_PAUSE: Duration = Duration::from_millis(50);
+
+/// The answer about an id: a job, or what is answered of a batch.
+#[derive(Clone, Debug, Serialize)]
+#[serde(untagged, bound = "")]
+pub(crate) enum JobOrBatch<B = Batch> {
+    Job(Box<Answer<Job>>),
+    Batch(Box<Answer<B>>),
+}
+
+impl<B> JobOrBatch<B> {
+    /// Prints the warnings in the answer to a request that has made jobs.
+    pub(crate) fn print_warnings(&self) {
+        match self {
+            Self::Job(job) => warnings::print_with_older(&job.warnings, job.warning.as_ref()),
+            Self::Batch(batch) => {
+                let all: Vec<api_types::Warning> =
+                    serde_json::from_value(batch.json["warnings"].clone()).unwrap_or_default();
+                warnings::print(&all);
+            }
+        }
+    }
+}
+
+/// Sends a request about a job, or if there is none with this id, about the batch. With a verb and a key, it is a change.
+pub(crate) async fn of_job_or_batch<B: DeserializeOwned>(
+    client: &Client,
+    id: JobId,
+    change: Option<(&str, &str)>,
+) -> Result<JobOrBatch<B>, ApiError> {
+    let verb = change.map(|(verb, _)| format!("/{verb}")).unwrap_or_default();
+    let (of_job, of_batch) = (format!("/api/v1/jobs/{id}{verb}"), format!("{BATCHES}/{id}{verb}"));
+    let request = |path| match change {
+        Some((_, key)) => ApiRequest::post(path, key).with_patience(client::PATIENCE),
+        None => ApiRequest::get(path),
+    };
+    match client.api.json(request(&of_job)).await {
+        Err(error) if is_unknown(&error) => match client.api.json(request(&of_batch)).await {
+            Err(other) if is_unknown(&other) => Err(error),
+            answered => answered.map(JobOrBatch::Batch).map_err(|error| without_id(error, id)),
+        },
+        answered => answered.map(JobOrBatch::Job),
+    }
+}
+
+/// Takes the id of a batch out of its refusal, where it would be shown as that of a job.
+pub(crate) fn without_id(mut error: ApiError, batch: JobId) -> ApiError {
+    if let ApiError::Refused(problem) = &mut error {
+        problem.id.take_if(|id| *id == batch.to_string());
+    }
+    error
+}
+
+/// Returns true if no node knows the job or batch.
+pub(crate) fn is_unknown(error: &ApiError) -> bool {
+    matches!(error.kind(), Some(ProblemKind::NotFound | ProblemKind::Forgotten))
+}
+
+/// The batch when it has ended, or after this time.
+pub(crate) async fn poll(
+    client: &Client,
+    id: JobId,
+    slice: Duration,
+) -> Result<Box<Answer<Batch>>, ApiError> {
+    let path = format!("{BATCHES}/{id}?wait={}ms", slice.as_millis());
+    client.api.json(ApiRequest::get(&path).with_wait(slice).with_patience(client::PATIENCE)).await
+}
+
+/// Waits until a batch, or one step of it, has all its jobs. A step with `each` has a single one until its items are known.
+pub(crate) async fn wait_for_items(client: &Client, id: JobId, only: Option<&str>) -> Result<(), Failure> {
+    let may_grow = |step: &PipelineStep| {
+        let has_started = step.counts.get("running").is_some_and(|jobs| *jobs > 0);
+        only.is_none_or(|name| name == step.name)
+            && step.each
+            && step.total == 1
+            && !has_started
+            && !api_types::is_final(&step.state)
+    };
+    let mut run = pipeline_run(client, id).await?;
+    while run.is_some_and(|run| run.steps.iter().any(may_grow)) {
+        run = Some(poll(client, id, SHOWN_SLICE).await?);
+    }
+    Ok(())
+}
+
+/// The batch, if it is known and is the run of a pipeline.
+pub(crate) async fn pipeline_run(client: &Client, id: JobId) -> Result<Option<Box<Answer<Batch>>>, Failure> {
+    match client.get::<Box<Answer<Batch>>>(&format!("{BATCHES}/{id}")).await {
+        Err(error) if is_unknown(&error) => Ok(None),
+        answer => Ok(Some(answer?).filter(|batch| !batch.steps.is_empty())),
+    }
+}
+
+/// Older nodes have no summary, and commands can do without it.
+pub(crate) async fn read_summary(client: &Client, id: &str) -> BatchSummary {
+    let path = format!("{BATCHES}/{id}/summary?parts=1&stale=1");
+    client.api.json(ApiRequest::get(&path)).await.unwrap_or_default()
+}
+
+/// The nodes, once those that are alive have reported what they offer, or as they are after some seconds. A node waits for that only briefly,
+/// and before 0.6.0 not at all.
+pub async fn reported(client: &Client) -> Result<Vec<Node>, ApiError> {
+    let deadline = Instant::now() + REPORT_TIMEOUT;
+    loop {
+        let request = ApiRequest::get("/api/v1/nodes").with_patience(client::PATIENCE);
+        let nodes: Nodes = client.api.json(request).await?;
+        let is_complete = nodes.items.iter().all(|node| !node.alive || node.has_reported());
+        if is_complete || Instant::now() >= deadline {
+            return Ok(nodes.items);
+        }
+        tokio::time::sleep(REPORT_POLL_PAUSE).await;
+    }
+}
