@@ -62,7 +62,7 @@ pub(crate) async fn whole(client: &Client, job: Job, follow: bool) -> Result<Job
         let ended = client.api.wait_for_end(parse_id(&job.id)?, None).await?;
         ended.map_or(job, |ended| Job::clone(&ended))
     } else if job.result.as_ref().is_some_and(|result| result.files.is_none()) {
-        client.get(&format!("/api/v1/jobs/{}", job.id)).await?
+        client.job(&job.id).await?
     } else {
         job
     };
@@ -78,7 +78,7 @@ pub(crate) async fn stopped(client: &Client, mut job: Job) -> Result<Job, Failur
             break;
         }
         tokio::time::sleep(STOP_POLL).await;
-        job = client.get(&format!("/api/v1/jobs/{}", job.id)).await?;
+        job = client.job(&job.id).await?;
     }
     Ok(job)
 }

@@ -271,7 +271,7 @@ impl ApiClient {
                     tried.iter().all(|(_, why)| tls::is_lasting(why) || why == PROXY_LOGIN)
                 }
                 ApiError::Refused(problem) => !problem.is_temporary(),
-                ApiError::BadAnswer { .. } => true,
+                ApiError::BadAnswer { .. } | ApiError::NoKey(_) => true,
             };
             let patience = request.patience_after(&answers);
             if is_final || began.elapsed() + ROUND_PAUSE >= patience {

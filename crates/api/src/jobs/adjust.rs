@@ -18,8 +18,6 @@ use crate::http::response::Reply;
 use crate::http::{body, response};
 use crate::limits::{APPLY_PATIENCE, BULK_AT_ONCE, BULK_TIME, CONFIRM_PATIENCE};
 
-/// States of jobs that wait.
-const WAITING: [JobState; 3] = [JobState::Scheduled, JobState::Blocked, JobState::Queued];
 /// The highest priority.
 const FIRST_PRIORITY: u8 = 9;
 
@@ -67,7 +65,7 @@ fn lost_checkpoint(job: &protocol::Job) -> Option<protocol::Warning> {
 /// Changes the jobs that match a filter, and answers with those that were not so before.
 pub(crate) async fn all(context: ApiContext, call: Call, body: Body) -> Reply {
     let deadline = Instant::now() + BULK_TIME;
-    let selection = JobSelection::read(&call, &WAITING)?;
+    let selection = JobSelection::read(&call, &JobState::WAITING)?;
     let adjustment = read(&context, &call, body).await?;
     let view = bulk::confirmed_view(&context, CONFIRM_PATIENCE).await?;
     // The ledger holds all jobs that have not ended, so history is not needed.

@@ -29,7 +29,7 @@ use storage::{History, JobFilter, ListedJob, retry_key};
 
 use self::selected::Selected;
 use super::dependents;
-use super::retry::{self, Dependents, RetryOptions};
+use super::retry::{Dependents, RetryOptions};
 use super::{complete_filter, cursor, read_cursor, read_filter};
 use crate::context::ApiContext;
 use crate::http::call::Call;
@@ -57,8 +57,6 @@ const FILTERS: [&str; 18] = [
     "from",
     "to",
 ];
-/// States of jobs that can be cancelled: all that have not ended.
-const OPEN: [JobState; 4] = [JobState::Scheduled, JobState::Blocked, JobState::Queued, JobState::Running];
 
 /// The jobs that a call selects.
 pub(crate) struct JobSelection {
@@ -84,7 +82,7 @@ pub(crate) struct RetryResult {
 
 pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply {
     let deadline = Instant::now() + BULK_TIME;
-    let mut selection = JobSelection::read(&call, &retry::STATES)?;
+    let mut selection = JobSelection::read(&call, &JobState::UNSUCCESSFUL)?;
     let key = call.key()?;
     let options = RetryOptions::read(&context, &call, body).await?;
     let view = confirmed_view(&context, CONFIRM_PATIENCE).await?;
@@ -149,7 +147,7 @@ pub(crate) async fn retry(context: ApiContext, call: Call, body: Body) -> Reply 
 
 pub(crate) async fn cancel(context: ApiContext, call: Call) -> Reply {
     let deadline = Instant::now() + BULK_TIME;
-    let selection = JobSelection::read(&call, &OPEN)?;
+    let selection = JobSelection::read(&call, &JobState::OPEN)?;
     call.key()?;
     let view = confirmed_view(&context, CONFIRM_PATIENCE).await?;
     // The ledger holds all jobs that have not ended, so history is not needed.
@@ -359,20 +357,23 @@ mod tests {
 
     #[test]
     fn a_filter_must_be_named_and_fit_what_is_done() {
-        assert_eq!(selection("?class=sh", &retry::STATES).ok().unwrap().filter.states, retry::STATES);
-        assert_eq!(selection("?state=queued,running", &OPEN).ok().unwrap().filter.states.len(), 2);
-        assert_eq!(selection("?label=a=b&limit=7", &OPEN).ok().unwrap().limit, 7);
+        assert_eq!(
+            selection("?class=sh", &JobState::UNSUCCESSFUL).ok().unwrap().filter.states,
+            JobState::UNSUCCESSFUL
+        );
+        assert_eq!(selection("?state=queued,running", &JobState::OPEN).ok().unwrap().filter.states.len(), 2);
+        assert_eq!(selection("?label=a=b&limit=7", &JobState::OPEN).ok().unwrap().limit, 7);
         for bad in
             ["", "?limit=5", "?class=", "?state=succeeded", "?state=running", "?class=a&limit=10001", "?x=y"]
         {
-            assert!(selection(bad, &retry::STATES).is_err(), "{bad}");
+            assert!(selection(bad, &JobState::UNSUCCESSFUL).is_err(), "{bad}");
         }
     }
 
     /// As 0.5.0 writes them. A call can be repeated through nodes of several versions, which must give it the same fingerprint.
     #[test]
     fn the_text_of_a_filter_has_the_released_bytes() {
-        let text = |query: &str| selection(query, &retry::STATES).ok().unwrap().text;
+        let text = |query: &str| selection(query, &JobState::UNSUCCESSFUL).ok().unwrap().text;
         assert_eq!(
             text("class=sh&limit=7&after=o5"),
             "JobFilter { states: [Failed, Cancelled], class: Some(\"sh\"), labels: [], batch: None, submitter: None, \

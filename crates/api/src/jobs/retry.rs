@@ -27,9 +27,6 @@ use crate::http::call::Call;
 use crate::http::response::Reply;
 use crate::submit::{self, ReplyMode};
 
-/// States of jobs that can be retried: all that ended without success.
-pub(crate) const STATES: [JobState; 2] = [JobState::Failed, JobState::Cancelled];
-
 /// What becomes of jobs that have failed because of others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dependents {
@@ -66,7 +63,7 @@ pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
             Box::pin(wait_for_late_results(&context, context.view().await?, &[id])).await?.or_refuse()?;
         job = context.job(&view, id).await?.unwrap_or(job);
     }
-    let is_retry = STATES.contains(&job.state);
+    let is_retry = JobState::UNSUCCESSFUL.contains(&job.state);
     if !is_retry && !call.flag("copy")? {
         let detail = format!(
             "only a job that failed or was cancelled can be retried; this one is {}",
@@ -138,7 +135,7 @@ impl RetryOptions {
 
     fn with(&self, changes: &JobChanges, job: &Job) -> Result<JobSpec, Problem> {
         let mut spec = self.copy_with(changes, job)?;
-        let avoids_nodes = self.level >= failed_nodes::LEVEL && STATES.contains(&job.state);
+        let avoids_nodes = self.level >= failed_nodes::LEVEL && JobState::UNSUCCESSFUL.contains(&job.state);
         spec.extensions.failed_on = if avoids_nodes { job.failed_nodes_for_retry() } else { Vec::new() };
         chunk::keep_unfinished(job, &mut spec).map_err(|error| {
             Problem::invalid(&error.field, &error.detail).about(Some(job.id)).not_accepted()

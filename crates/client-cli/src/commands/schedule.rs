@@ -132,10 +132,7 @@ pub(crate) async fn run(client: &Client, command: ScheduleCommand) -> Outcome {
 }
 
 async fn run_now(client: &Client, name: &str, path: &str) -> Outcome {
-    let key = client::new_key()?;
-    let post = async |path: &str| {
-        client.api.json::<Answer<Job>>(ApiRequest::post(path, &key).with_patience(client::PATIENCE)).await
-    };
+    let post = async |path: &str| client.write::<Answer<Job>>(path, None).await;
     let job = match post(&with_query(path, [("user", person::user().as_deref())])).await {
         Err(error) if client::lacks_parameter(&error) => post(path).await?,
         answered => answered?,

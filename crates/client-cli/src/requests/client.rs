@@ -11,6 +11,7 @@ use api_types::{Answer, FieldError, Identity, Page, ProblemKind};
 use clap::Args;
 use http_service::{ApiError, ApiRequest, Authorities, RandomKeyError, ServerListError, Token, TokenList};
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use crate::requests::account_login;
 use crate::requests::logins::Login;
@@ -144,7 +145,33 @@ impl Client {
 
     /// Sends a change without a body, and repeats it while no node can decide.
     pub async fn post<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        Ok(self.api.json(ApiRequest::post(path, &new_key()?).with_patience(PATIENCE)).await?)
+        Ok(self.write(path, None).await?)
+    }
+
+    /// The same with any body, and with the node's own refusal.
+    pub(crate) async fn write<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<T, ApiError> {
+        let key = new_key()?;
+        self.send(ApiRequest::post(path, &key), body).await
+    }
+
+    /// Repeats a request while no node can decide, and while the copies of its files make progress.
+    pub(crate) async fn send<T: DeserializeOwned>(
+        &self,
+        request: ApiRequest<'_>,
+        body: Option<&Value>,
+    ) -> Result<T, ApiError> {
+        let request = body.into_iter().fold(request.with_patience(PATIENCE), ApiRequest::body);
+        let mut waiting = CopyWait::default();
+        loop {
+            match self.api.json(request.clone()).await {
+                Err(error) if waiting.goes_on(&error).await => {}
+                answered => return answered,
+            }
+        }
     }
 
     /// Prints an answer: with `--json` as the node sent it, else by `text`.
@@ -177,14 +204,14 @@ impl Client {
 
 /// The wait of a submission for the copies of its files. It lasts while they make progress.
 #[derive(Default)]
-pub(crate) struct CopyWait {
+struct CopyWait {
     /// The last refusal, and since when it is the same.
     last: Option<(String, Instant)>,
 }
 
 impl CopyWait {
     /// Returns true, after a pause, if the submission is to be sent again.
-    pub(crate) async fn goes_on(&mut self, error: &ApiError) -> bool {
+    async fn goes_on(&mut self, error: &ApiError) -> bool {
         let ApiError::Refused(problem) = error else { return false };
         if problem.kind() != Some(ProblemKind::Copying) {
             return false;

@@ -1,8 +1,9 @@
 //! The routes that several files use.
 
+use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-use api_types::{Answer, Batch, BatchSummary, Job, Node, Nodes, PipelineStep, ProblemKind};
+use api_types::{Answer, Batch, BatchSummary, Job, Node, Nodes, PipelineStep, ProblemKind, Status};
 use http_service::{ApiError, ApiRequest};
 use protocol::JobId;
 use serde::Serialize;
@@ -22,6 +23,29 @@ pub(crate) const SHOWN_SLICE: Duration = Duration::from_secs(1);
 /// By then, a node that has not reported to the leader counts as silent.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(2 * protocol::limits::LIVENESS_MS);
 const REPORT_POLL_PAUSE: Duration = Duration::from_millis(50);
+
+impl Client {
+    pub(crate) async fn job(&self, id: impl Display) -> Result<Job, ApiError> {
+        self.get(&format!("{JOBS}/{id}")).await
+    }
+
+    /// A job as it was submitted.
+    pub(crate) async fn fields<T: DeserializeOwned>(&self, id: impl Display) -> Result<T, ApiError> {
+        self.get(&format!("{JOBS}/{id}/fields")).await
+    }
+
+    pub(crate) async fn why<T: DeserializeOwned>(&self, id: impl Display) -> Result<T, ApiError> {
+        self.get(&format!("{JOBS}/{id}/why")).await
+    }
+
+    pub(crate) async fn batch(&self, id: impl Display) -> Result<Answer<Batch>, ApiError> {
+        self.get(&format!("{BATCHES}/{id}")).await
+    }
+
+    pub(crate) async fn status(&self) -> Result<Status, ApiError> {
+        self.get("/api/v1/status").await
+    }
+}
 
 /// The answer about an id: a job, or what is answered of a batch.
 #[derive(Clone, Debug, Serialize)]

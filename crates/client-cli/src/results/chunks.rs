@@ -21,7 +21,7 @@ pub(crate) async fn items(
     let (mut chunk, first_run) = (ChunkItems::default(), newest.first_run.clone());
     let mut runs = vec![stopped(client, whole(client, newest, follow).await?).await?];
     for id in earlier {
-        runs.push(client.get(&format!("/api/v1/jobs/{id}")).await?);
+        runs.push(client.job(id).await?);
     }
     for job in runs {
         let (id, path) = (job.id.clone(), format!("/api/v1/jobs/{}/payload", job.id));

@@ -81,7 +81,7 @@ impl<'a> Items<'a> {
     pub(crate) async fn named(client: &'a Client, jobs: &SomeJobs, follow: bool) -> Result<Self, Failure> {
         let mut sources = Vec::new();
         for id in jobs.ids(client).await? {
-            match client.get::<Job>(&format!("/api/v1/jobs/{id}")).await {
+            match client.job(id).await {
                 Ok(job) => sources.push(Source::Job(Box::new(Run::alone(client, job).await?))),
                 Err(error) if routes::is_unknown(&error) => {
                     let filters = Filters::of_batch(id);

@@ -35,7 +35,7 @@ impl MissingFile {
 
     /// Returns `None` if the job got the file, or has run in a folder of its node.
     pub(crate) async fn hint(&self, client: &Client) -> Option<String> {
-        let fields: Value = client.get(&format!("/api/v1/jobs/{}/fields", self.job)).await.ok()?;
+        let fields: Value = client.fields(&self.job).await.ok()?;
         self.hint_for(&fields)
     }
 

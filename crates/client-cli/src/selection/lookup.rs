@@ -5,13 +5,12 @@ pub(crate) mod names;
 
 use std::str::FromStr;
 
-use api_types::{Batch, Job};
+use api_types::Job;
 use protocol::schedule::STARTED_BY_LABEL;
 use protocol::{JobId, WarningCode};
 use slurm::record::Record;
 
 use crate::requests::client::{Client, MAX_ITEMS, with_query};
-use crate::requests::routes;
 use crate::selection::person::Person;
 use crate::terminal::exit::Failure;
 use crate::terminal::warnings;
@@ -164,9 +163,7 @@ async fn warn_of_array(client: &Client, number: u64) {
         return;
     }
     let id = record.batch_or_id();
-    if let Ok(Batch { total: total @ 2.., .. }) =
-        client.get::<Batch>(&format!("{}/{id}", routes::BATCHES)).await
-    {
+    if let Ok(total @ 2..) = client.batch(id).await.map(|batch| batch.total) {
         let text = format!(
             "%{number} is only the first of {total} tasks; the whole array is --batch %{number}, or as an id {id}"
         );

@@ -82,7 +82,7 @@ async fn add_first_run(
     while let Some(id) = before {
         before = match earlier.get(&id) {
             Some(known) => known.clone(),
-            None => match client.get::<Job>(&format!("/api/v1/jobs/{id}")).await {
+            None => match client.job(&id).await {
                 Err(error) if routes::is_unknown(&error) => None,
                 answered => answered?.retry_of,
             },

@@ -10,7 +10,7 @@ use protocol::{file_metadata, workdir_id};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::requests::client::{Client, CopyWait};
+use crate::requests::client::Client;
 use crate::selection::person;
 
 /// The answer to a batch may take a second longer for so many stored files, whose copies the node has to confirm.
@@ -47,26 +47,16 @@ pub(crate) async fn send<T: DeserializeOwned>(
     let sums: BTreeSet<&str> =
         files.filter_map(|(_, file)| file["file"].as_str().or(file["archive"].as_str())).collect();
     let wait = Duration::from_secs(sums.len() as u64 / FILES_A_SECOND);
-    send_as(client, || ApiRequest::post(path, key).with_wait(wait), body).await
+    send_as(client, ApiRequest::post(path, key).with_wait(wait), body).await
 }
 
 /// Like [`send`], with any method.
-pub(crate) async fn send_as<'a, T: DeserializeOwned>(
+pub(crate) async fn send_as<T: DeserializeOwned>(
     client: &Client,
-    request: impl Fn() -> ApiRequest<'a>,
+    request: ApiRequest<'_>,
     mut body: Value,
 ) -> Result<T, ApiError> {
-    let post = async |body: &Value| {
-        let mut waiting = CopyWait::default();
-        loop {
-            match client.api.json(request().body(body).with_patience(crate::requests::client::PATIENCE)).await
-            {
-                Err(error) if waiting.goes_on(&error).await => {}
-                answered => return answered,
-            }
-        }
-    };
-    match post(&body).await {
+    match client.send(request.clone(), Some(&body)).await {
         Err(ApiError::Refused(problem))
             if is_about_them(problem.errors.iter().map(|error| &*error.field)) =>
         {
@@ -78,7 +68,7 @@ pub(crate) async fn send_as<'a, T: DeserializeOwned>(
                 remove_from(&mut body, remove_metadata);
             }
             remove_from(&mut body, remove_newest);
-            post(&body).await
+            client.send(request, Some(&body)).await
         }
         answered => answered,
     }

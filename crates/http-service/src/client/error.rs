@@ -29,6 +29,9 @@ pub enum ApiError {
         /// The cause.
         detail: String,
     },
+    /// The request was not sent, because it has no idempotency key.
+    #[error(transparent)]
+    NoKey(#[from] super::RandomKeyError),
 }
 
 /// Begins the reason of a server that is stopped.
@@ -64,7 +67,7 @@ impl ApiError {
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::NoAnswer { .. } | Self::BadAnswer { .. } => true,
+            Self::NoAnswer { .. } | Self::BadAnswer { .. } | Self::NoKey(_) => true,
             // 429: the queue is full. 5xx: no leader can decide, or the outcome is unknown.
             Self::Refused(problem) => problem.status >= 500 || problem.status == 429,
         }

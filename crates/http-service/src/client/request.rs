@@ -12,7 +12,7 @@ use super::refusal::READINESS;
 const GATEWAY_PATIENCE: Duration = Duration::from_secs(10);
 
 /// A request to the API. A write with a key may be repeated: the same key means the same job.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ApiRequest<'a> {
     pub(super) method: Method,
     pub(super) path: &'a str,

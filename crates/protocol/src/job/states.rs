@@ -34,6 +34,13 @@ impl JobState {
         Self::Cancelled,
     ];
 
+    /// The states of a job that has yet to start an attempt.
+    pub const WAITING: [Self; 3] = [Self::Scheduled, Self::Blocked, Self::Queued];
+    /// The states of a job that has not ended.
+    pub const OPEN: [Self; 4] = [Self::Scheduled, Self::Blocked, Self::Queued, Self::Running];
+    /// The states of a job that has ended without success, and so can be retried.
+    pub const UNSUCCESSFUL: [Self; 2] = [Self::Failed, Self::Cancelled];
+
     /// Whether the state is final: no command changes the job any more.
     #[must_use]
     pub fn is_terminal(self) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 
-use api_types::{AlertFields, Alerts, Answer, Status};
+use api_types::{AlertFields, Alerts, Answer};
 use clap::{Args, Subcommand};
 use futures_util::future::join_all;
 use http_service::ApiRequest;
@@ -150,7 +150,7 @@ fn show(alerts: &Alerts) -> Result<(), Failure> {
 
 /// Any replica may have to send an alert, and each has its own firewall and certificates.
 async fn test(client: &Client) -> Outcome {
-    let status: Status = client.get("/api/v1/status").await?;
+    let status = client.status().await?;
     let replicas: Vec<_> = status.nodes.iter().filter(|node| node.replica != Some(false)).collect();
     let key = client::new_key()?;
     let answers = join_all(replicas.iter().map(async |node| {

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use http_service::{ApiError, ApiRequest};
 use text::counted;
 
-use crate::requests::client::{Client, PATIENCE, new_key, with_query};
+use crate::requests::client::{Client, PATIENCE, with_query};
 use crate::selection::since::parse_since;
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, row, safe, size};
@@ -200,7 +200,7 @@ async fn request(
             ("files_only", flags.files_only.then_some("1")),
         ],
     );
-    client.api.json(ApiRequest::post(&path, &new_key()?).with_patience(PATIENCE)).await.map_err(refused)
+    client.write(&path, None).await.map_err(refused)
 }
 
 async fn clean(client: &Client, flags: &CleanFlags) -> Outcome {

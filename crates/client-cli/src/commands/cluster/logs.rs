@@ -4,7 +4,6 @@
 mod search;
 mod short_ids;
 
-use api_types::Status;
 use clap::Args;
 use futures_util::StreamExt as _;
 use http_service::{ApiError, ApiRequest};
@@ -96,7 +95,7 @@ async fn open(client: &Client, path: &str, node: Option<&str>) -> Result<Respons
 async fn open_events(client: &Client, path: &str) -> Result<Response, Failure> {
     let path = format!("{path}&source=cluster");
     // A stopped node still serves its log. This request makes the client go on to one that runs.
-    let status = client.get::<Status>("/api/v1/status").await.ok();
+    let status = client.status().await.ok();
     let answered = client.api.send(ApiRequest::get(&path).without_timeout()).await;
     let response = match (answered, &status) {
         // `client-web` serves only its own log.
@@ -113,7 +112,7 @@ async fn open_events(client: &Client, path: &str) -> Result<Response, Failure> {
 }
 
 async fn url_of(client: &Client, name: &str) -> Result<String, Failure> {
-    let status: Status = client.get("/api/v1/status").await?;
+    let status = client.status().await?;
     status.node_named(name).map(|node| node.url.clone()).ok_or_else(|| {
         let names = status.nodes.iter().map(|node| node.name.as_str());
         Failure::error(format!(

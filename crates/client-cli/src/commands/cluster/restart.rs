@@ -90,7 +90,7 @@ async fn are_updated(client: &Client, names: &[String]) -> bool {
     }
     let deadline = Instant::now() + REPORT_TIMEOUT;
     while Instant::now() < deadline {
-        if let Ok(Status { level, outdated, .. }) = client.get("/api/v1/status").await {
+        if let Ok(Status { level, outdated, .. }) = client.status().await {
             // No node counts as outdated while all are old.
             let waits_for_others = !outdated.is_empty() && !names.iter().any(|name| outdated.contains(name));
             if level >= protocol::LEVEL || waits_for_others {
@@ -106,7 +106,7 @@ async fn are_updated(client: &Client, names: &[String]) -> bool {
 async fn warn_of_differences(client: &Client) {
     let deadline = Instant::now() + REPORT_TIMEOUT;
     let is_awaited = |node: &Node| node.alive && !node.ephemeral && node.other_settings.is_none();
-    while let Ok(status) = client.get::<Status>("/api/v1/status").await {
+    while let Ok(status) = client.status().await {
         let is_complete = status.level < shared_settings::LEVEL || !status.nodes.iter().any(is_awaited);
         if is_complete || Instant::now() >= deadline {
             for problem in status.differing_settings() {

@@ -60,10 +60,10 @@ pub(crate) async fn show(client: &Client, jobs: &SomeJobs) -> Outcome {
 /// Runs `why ID`.
 pub(crate) async fn why(client: &Client, job: &OneJob) -> Outcome {
     let id = job.id(client).await?;
-    let answer: Answer<Why> = client.get(&format!("/api/v1/jobs/{id}/why")).await?;
+    let answer: Answer<Why> = client.why(id).await?;
     let mut ended = None;
     if !client.json && api_types::is_final(&answer.state) {
-        ended = Some(client.get::<Job>(&format!("/api/v1/jobs/{id}")).await?);
+        ended = Some(client.job(id).await?);
     }
     client.print(&answer, |why: &Why| {
         // The text is worded to follow "the job", and would repeat the state here.
@@ -162,7 +162,7 @@ async fn not_started(client: &Client, job: &Job) -> Vec<u32> {
     if job.attempts.iter().all(|attempt| attempt.state != "lost") {
         return Vec::new();
     }
-    let why = client.get::<Why>(&format!("/api/v1/jobs/{}/why", job.id)).await.unwrap_or_default();
+    let why = client.why::<Why>(&job.id).await.unwrap_or_default();
     why.losses.iter().filter(|loss| loss.code == "not-started").map(|loss| loss.attempt).collect()
 }
 

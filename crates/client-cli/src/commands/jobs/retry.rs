@@ -9,12 +9,11 @@ use std::path::PathBuf;
 
 use api_types::{AcceptedBatch, Answer, Batch, Job, JobFields, text_or_base64, to_json};
 use clap::{Arg, Args};
-use http_service::{ApiError, ApiRequest};
+use http_service::ApiRequest;
 use protocol::JobId;
 use protocol::WarningCode;
 use protocol::submit::{FieldChange, fields_with};
 use protocol::workdir_id;
-use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use crate::commands::jobs::{self, ChangeFlags};
@@ -130,9 +129,7 @@ impl JobChangeFlags {
             fields.insert(workdir_id::FIELD.to_string(), Value::Null);
         }
         // Older nodes refuse the field, and their jobs are not bound.
-        if fields.contains_key(workdir_id::FIELD)
-            && client.get::<api_types::Status>("/api/v1/status").await?.level < workdir_id::LEVEL
-        {
+        if fields.contains_key(workdir_id::FIELD) && client.status().await?.level < workdir_id::LEVEL {
             fields.remove(workdir_id::FIELD);
         }
         // A job has files or a folder, so the new one takes the place of the other.
@@ -246,10 +243,9 @@ async fn resubmit(
     route: &str,
     body: &Value,
 ) -> Result<JobOrBatch<AcceptedBatch>, Failure> {
-    let key = client::new_key()?;
-    let answer = match post(client, &format!("/api/v1/jobs/{id}/{route}"), &key, body).await {
+    let answer = match client.write(&format!("/api/v1/jobs/{id}/{route}"), Some(body)).await {
         Err(error) if routes::is_unknown(&error) => {
-            match post(client, &format!("/api/v1/batches/{id}/resubmit"), &key, body).await {
+            match client.write(&format!("/api/v1/batches/{id}/resubmit"), Some(body)).await {
                 Err(other) if routes::is_unknown(&other) => Err(error),
                 answered => answered.map(JobOrBatch::Batch),
             }
@@ -271,35 +267,16 @@ pub(crate) async fn of_batch(
     let jobs = SomeJobs::of_id(id);
     let mut changes = changes.fields(client, &jobs, !batch.steps.is_empty()).await?;
     edited_inputs::warn(client, &jobs, &changes).await;
+    if pipeline::change_results(&changes) {
+        let selected = pipeline::unsuccessful(client, &batch).await?;
+        pipeline::prepare(client, &selected, &mut changes).await?;
+    }
+    let body = (!changes.is_empty()).then_some(Value::Object(changes));
+    let route = if body.is_some() { "resubmit" } else { "retry" };
     let query = if repeats_final { "?final=1" } else { "" };
-    let answer: Answer<AcceptedBatch> = if changes.is_empty() {
-        let (path, key) = (format!("{path}/retry{query}"), client::new_key()?);
-        let sent = client.api.json(ApiRequest::post(&path, &key).with_patience(client::PATIENCE)).await;
-        sent.map_err(|error| routes::without_id(error, id))?
-    } else {
-        if pipeline::change_results(&changes) {
-            let selected = pipeline::unsuccessful(client, &batch).await?;
-            pipeline::prepare(client, &selected, &mut changes).await?;
-        }
-        let (path, key) = (format!("{path}/resubmit{query}"), client::new_key()?);
-        let sent = post(client, &path, &key, &Value::Object(changes)).await;
-        sent.map_err(|error| client::of_newer_route(routes::without_id(error, id)))?
-    };
+    let sent = client.write(&format!("{path}/{route}{query}"), body.as_ref()).await;
+    let answer: Answer<AcceptedBatch> =
+        sent.map_err(|error| client::of_newer_route(routes::without_id(error, id)))?;
     warnings::print(&answer.warnings);
     client.print(&answer, |answer| output::line(&ends::retried(answer)))
-}
-
-async fn post<T: DeserializeOwned>(
-    client: &Client,
-    path: &str,
-    key: &str,
-    body: &Value,
-) -> Result<T, ApiError> {
-    let mut waiting = client::CopyWait::default();
-    loop {
-        match client.api.json(ApiRequest::post(path, key).body(body).with_patience(client::PATIENCE)).await {
-            Err(error) if waiting.goes_on(&error).await => {}
-            answered => return answered,
-        }
-    }
 }

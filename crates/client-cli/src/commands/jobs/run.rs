@@ -100,7 +100,7 @@ async fn print_wait_reason(client: &Client, id: JobId, has_files: bool, knows_of
     let (mut pause, mut said) = (WAIT_REASON_AFTER, Vec::new());
     loop {
         tokio::time::sleep(pause).await;
-        let why = client.get::<Why>(&format!("/api/v1/jobs/{id}/why")).await.unwrap_or_default();
+        let why = client.why::<Why>(id).await.unwrap_or_default();
         let kind = why.kind();
         let about_files = kind.filter(|kind| FILE_REASONS.contains(kind) && !said.contains(kind));
         let text = format!("the job {}", output::safe(&why.text));
@@ -131,7 +131,7 @@ fn is_delay(kind: WhyCode) -> bool {
 async fn print_installing(client: &Client, id: JobId) -> Infallible {
     loop {
         tokio::time::sleep(INSTALLING_EVERY).await;
-        let Ok(job) = client.get::<Job>(&format!("/api/v1/jobs/{id}")).await else { continue };
+        let Ok(job) = client.job(id).await else { continue };
         if job.progress.code.as_deref() == Some(WhyCode::Installing.name()) {
             notes::print("the job's node is installing its packages, and keeps them for later jobs");
             return std::future::pending().await;

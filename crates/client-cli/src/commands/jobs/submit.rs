@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use api_types::{AcceptedBatch, Answer, Status, text_or_base64, to_json};
+use api_types::{AcceptedBatch, Answer, text_or_base64, to_json};
 use clap::Args;
 use each::chunks::{self, ChunkSize};
 use serde_json::{Map, Value, json};
@@ -84,7 +84,7 @@ async fn submit_each(
     let mut packing = None;
     if let Some(size) = submission.chunk {
         chunks::check(&job)?;
-        let status: Status = client.get("/api/v1/status").await?;
+        let status = client.status().await?;
         packing = Some(size.resolve(&status, items.count(), has_key)?);
     }
     flags.options.after.add_to(client, &mut job).await?;
@@ -143,7 +143,7 @@ fn payload_of_script(path: &Path) -> Result<Map<String, Value>, Failure> {
 
 /// Returns false if a node may be so old that a backslash in `outputs` is a part of the name.
 async fn reads_escapes(client: &Client) -> bool {
-    !client.get::<Status>("/api/v1/status").await.is_ok_and(|status| status.level < each::ESCAPES_LEVEL)
+    !client.status().await.is_ok_and(|status| status.level < each::ESCAPES_LEVEL)
 }
 
 impl SubmitFlags {

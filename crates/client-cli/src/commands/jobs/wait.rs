@@ -369,9 +369,7 @@ struct EndedJobs {
 async fn ended_jobs(client: &Client, open: &BTreeSet<JobId>) -> Result<Option<EndedJobs>, Failure> {
     let (path, key) = (format!("/api/v1/jobs/wait?wait={}s", WAIT_SLICE.as_secs()), client::new_key()?);
     let body = json!({"ids": open.iter().take(WAITED_JOBS).map(JobId::to_string).collect::<Vec<_>>()});
-    let request =
-        ApiRequest::post(&path, &key).body(&body).with_wait(WAIT_SLICE).with_patience(client::PATIENCE);
-    match client.api.json(request).await {
+    match client.send(ApiRequest::post(&path, &key).with_wait(WAIT_SLICE), Some(&body)).await {
         Err(error) if client::lacks_route(&error) || matches!(error, ApiError::BadAnswer { .. }) => Ok(None),
         answer => Ok(Some(answer?)),
     }

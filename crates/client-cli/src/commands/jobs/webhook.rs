@@ -2,9 +2,9 @@
 
 use api_types::{Answer, ErrorCode, WebhookTest};
 use clap::{Args, Subcommand};
-use http_service::{ApiError, ApiRequest};
+use http_service::ApiError;
 
-use crate::requests::client::{self, Client};
+use crate::requests::client::Client;
 use crate::submission::webhook::{BodyFlags, webhook};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output;
@@ -29,12 +29,13 @@ pub struct TestFlags {
 pub(crate) async fn run(client: &Client, command: WebhookCommand) -> Outcome {
     let WebhookCommand::Test(flags) = command;
     flags.body.warn(&flags.url);
-    let (key, body) = (client::new_key()?, webhook(&flags.url, None, &flags.body.template()?));
-    let request = ApiRequest::post("/api/v1/webhooks/test", &key).body(&body).with_patience(client::PATIENCE);
+    let body = webhook(&flags.url, None, &flags.body.template()?);
     let answer: Answer<WebhookTest> =
-        client.api.json(request).await.map_err(|error| match not_allowed(&error) {
-            Some(text) => Failure::usage(text),
-            None => error.into(),
+        client.write("/api/v1/webhooks/test", Some(&body)).await.map_err(|error| {
+            match not_allowed(&error) {
+                Some(text) => Failure::usage(text),
+                None => error.into(),
+            }
         })?;
     client.print(&answer, |answer| output::line(&result(answer)))?;
     Ok(if answer.delivered { Exit::Ok } else { Exit::Error })

@@ -2,10 +2,10 @@
 
 use api_types::{People, Person, PersonFields};
 use clap::Subcommand;
-use http_service::{ApiRequest, secret};
+use http_service::secret;
 
 use super::removal::{self, PATH};
-use crate::requests::client::{self, Client, PATIENCE, encoded};
+use crate::requests::client::{self, Client, encoded};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, row, safe};
 
@@ -45,10 +45,10 @@ pub(crate) async fn run(client: &Client, command: PeopleCommand) -> Outcome {
 }
 
 async fn add(client: &Client, name: &str, role: Option<String>) -> Outcome {
-    let (token, key) = (secret::new_token().map_err(Failure::error)?, client::new_key()?);
+    let token = secret::new_token().map_err(Failure::error)?;
     let body = api_types::to_json(&PersonFields { role, token_sha256: secret::hash_text(token.as_bytes()) });
     let path = format!("{PATH}/{}/tokens", encoded(name));
-    let added = client.api.json(ApiRequest::post(&path, &key).body(&body).with_patience(PATIENCE)).await;
+    let added = client.write(&path, Some(&body)).await;
     let Person { name, role, .. } = added.map_err(client::of_newer_route)?;
     if client.json {
         output::json(&serde_json::json!({"name": name, "role": role, "token": token}))?;

@@ -98,12 +98,7 @@ async fn isolation_warning(client: &Client, made: &Invitation) -> Option<String>
 }
 
 pub async fn create(client: &Client, fields: &InvitationFields) -> Result<Answer<Invitation>, Failure> {
-    let (key, body) = (client::new_key()?, api_types::to_json(fields));
-    client
-        .api
-        .json(ApiRequest::post(PATH, &key).body(&body).with_patience(PATIENCE))
-        .await
-        .map_err(client::of_newer_route)
+    client.write(PATH, Some(&api_types::to_json(fields))).await.map_err(client::of_newer_route)
 }
 
 /// The command that uses a new invitation.

@@ -73,7 +73,7 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
             stored.as_deref().and_then(Schedule::inputs_copied_at).filter(|_| result == "unchanged");
         note_copy_time(&mut file, &earlier.map_or_else(|| text::text_of_time(wall_ms()), String::from));
         definition["pipeline"] = file.submission().into_iter().filter(|(key, _)| key != "name").collect();
-        let sent = client_fields::send_as(client, || ApiRequest::put(&path), definition).await;
+        let sent = client_fields::send_as(client, ApiRequest::put(&path), definition).await;
         match sent {
             Ok(schedule) => stored = Some(schedule),
             Err(error) => return Err(file.refusal(client, error).await),

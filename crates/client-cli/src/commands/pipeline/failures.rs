@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use api_types::Job;
 use protocol::JobId;
 use protocol::stored_file::overlap;
 use protocol::submit::is_file_name;
@@ -36,7 +35,7 @@ pub(super) async fn print(client: &Client, run: JobId, step: &str, folder: &Path
             )));
             return Ok(false);
         }
-        let job: Job = client.get(&format!("/api/v1/jobs/{}", listed.id)).await?;
+        let job = client.job(&listed.id).await?;
         let item =
             job.labels.get(protocol::item::LABEL).map(|item| format!(" for {item}")).unwrap_or_default();
         let result = job.result.unwrap_or_default();
@@ -47,7 +46,7 @@ pub(super) async fn print(client: &Client, run: JobId, step: &str, folder: &Path
             Some(bytes) => Some(format!("retry with {}", ends::memory_flag(bytes))),
             None if result.exit_code == Some(BROKEN_PIPE_CODE) => Some(BROKEN_PIPE_ADVICE.to_string()),
             None => {
-                let fields = client.get(&format!("/api/v1/jobs/{}/fields", job.id)).await;
+                let fields = client.fields(&job.id).await;
                 advice(&fields.unwrap_or_default(), &tail, folder)
             }
         };

@@ -75,7 +75,7 @@ pub(super) async fn run(client: &Client, flags: EditFlags) -> Outcome {
     let is_here = flags.options.files.is_here() && !flags.options.files.anywhere;
     let should_stay = is_bound(&stored) && !flags.options.files.anywhere;
     let body = flags.applied_to(client, stored).await?;
-    let sent = client_fields::send_as(client, || ApiRequest::put(&path), body).await;
+    let sent = client_fields::send_as(client, ApiRequest::put(&path), body).await;
     let schedule: Answer<Schedule> = sent.map_err(explained)?;
     if is_here && current_folder::binding_text(&schedule).is_none() {
         print_notice(

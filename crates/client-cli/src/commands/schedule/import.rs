@@ -185,7 +185,7 @@ impl Import<'_> {
         if result != "unchanged" && is_sendable {
             (wanted["paused"], wanted["paused_until"]) = (Value::Null, Value::Null);
             let path = path_of(name) + if self.flags.dry_run { "?dry_run=1" } else { "" };
-            match client_fields::send_as(self.client, || ApiRequest::put(&path), wanted.clone()).await {
+            match client_fields::send_as(self.client, ApiRequest::put(&path), wanted.clone()).await {
                 Ok(Schedule { warning, .. }) => cannot_run = warning,
                 Err(error) if matches!(error.kind(), Some(ProblemKind::Invalid | ProblemKind::Forbidden)) => {
                     return Ok(Err(error.to_string()));

@@ -29,8 +29,7 @@ async fn change(client: &Client, verb: &str, records: &[Record]) -> Outcome {
         let changed: ChangedJobs = client.post(&format!("/api/v1/jobs/{verb}?id={}", ids.join(","))).await?;
         // A bulk call passes over the jobs of others in silence. A single one says why.
         for id in ids.into_iter().filter(|id| !changed.ids.iter().any(|changed| changed == id)) {
-            let (path, key) = (format!("/api/v1/jobs/{id}/{verb}"), new_key()?);
-            if let Err(error) = client.api.send(ApiRequest::post(&path, &key).with_patience(PATIENCE)).await
+            if let Err(error) = client.write::<Job>(&format!("/api/v1/jobs/{id}/{verb}"), None).await
                 && !matches!(error.kind(), Some(ProblemKind::Ended | ProblemKind::Running))
             {
                 return Err(error.into());

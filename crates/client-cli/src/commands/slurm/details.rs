@@ -40,9 +40,7 @@ async fn add_limits(client: &Client, records: &mut [Record]) -> Result<(), Failu
     for record in records.iter().filter(|record| record.limit_seconds.is_none()) {
         asked.insert(record.batch_or_id().to_string(), record.job.id.clone());
     }
-    let ask = |(key, id): (String, String)| async move {
-        (key, client.get::<Value>(&format!("/api/v1/jobs/{id}/fields")).await)
-    };
+    let ask = |(key, id): (String, String)| async move { (key, client.fields::<Value>(id).await) };
     let mut answers = stream::iter(asked).map(ask).buffer_unordered(CONCURRENCY);
     let mut limits = BTreeMap::new();
     while let Some((key, answer)) = answers.next().await {
@@ -81,7 +79,7 @@ async fn add_reasons(client: &Client, records: &mut [Record]) {
 
 /// The command works without this answer.
 async fn why(client: &Client, id: &str) -> Option<Why> {
-    client.get(&format!("/api/v1/jobs/{id}/why")).await.ok()
+    client.why(id).await.ok()
 }
 
 async fn lacks_folder(client: &Client, why: &Why) -> bool {

@@ -11,7 +11,7 @@ use slurm::record::Record;
 use slurm::selection::Selection;
 
 use super::{about, details, print, user};
-use crate::requests::client::{Client, PAGE_ITEMS, PATIENCE, new_key, with_query};
+use crate::requests::client::{Client, PAGE_ITEMS, with_query};
 use crate::terminal::exit::{Failure, Outcome};
 
 /// Most jobs of a selection. More are an error, because tools take a job that is not listed for one that has ended.
@@ -32,13 +32,7 @@ async fn read<'a>(client: &'a Client, selection: &'a Selection) -> Result<Readin
     let mut failure = Failure::error("the nodes that were asked have failed; try again");
     for _ in 0..READINGS {
         // Lists come from a node's own copy. A wait for no job ends when a majority has confirmed that the copy is current.
-        let (key, none) = (new_key()?, json!({"ids": []}));
-        client
-            .api
-            .json::<EndedJobs>(
-                ApiRequest::post("/api/v1/jobs/wait", &key).body(&none).with_patience(PATIENCE),
-            )
-            .await?;
+        client.write::<EndedJobs>("/api/v1/jobs/wait", Some(&json!({"ids": []}))).await?;
         let confirmed = client.api.server();
         let mut reading =
             Reading { client, selection, records: BTreeMap::new(), known: 0, lacks_history: false };

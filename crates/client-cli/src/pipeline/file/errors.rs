@@ -20,7 +20,7 @@ impl PipelineFile {
     /// Asks whether the cluster would accept the steps. A node before 0.5.0 cannot tell, and then nothing is found.
     pub(crate) async fn check(&self, client: &Client) -> Result<AcceptedBatch, Failure> {
         let (key, body) = (client::new_key()?, Value::from(self.submission()));
-        let request = || ApiRequest::post("/api/v1/pipelines?dry_run=1", &key);
+        let request = ApiRequest::post("/api/v1/pipelines?dry_run=1", &key);
         match client_fields::send_as(client, request, body).await {
             Err(error) => self.in_lines(&error).map_or(Ok(AcceptedBatch::default()), Err),
             Ok(answer) => Ok(answer),

@@ -56,7 +56,7 @@ pub(crate) async fn among(client: &Client, ids: &[JobId]) -> Vec<JobId> {
         let Ok(jobs) = names::with_ids(client, &texts.join(",")).await else { break };
         for (id, text) in ids.iter().zip(&texts) {
             let is_job = jobs.iter().any(|job| job.id == *text);
-            if !is_job && client.get::<Batch>(&format!("{BATCHES}/{id}")).await.is_ok() {
+            if !is_job && client.batch(id).await.is_ok() {
                 batches.push(*id);
             }
         }

@@ -12,14 +12,14 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-use api_types::{Batch, Job, Schedule};
+use api_types::{Job, Schedule};
 use http_service::ApiError;
 use protocol::schedule::LABEL;
 use protocol::{JobId, WarningCode};
 
 use super::{JobRef, Person, batch, find_number, parse_id, short_name};
 use crate::requests::client::{Client, MAX_ITEMS, encoded, with_query};
-use crate::requests::routes::{self, JOBS, SCHEDULES};
+use crate::requests::routes::{JOBS, SCHEDULES};
 use crate::terminal::exit::Failure;
 use crate::terminal::output::{quoted, safe};
 use crate::terminal::{notes, warnings};
@@ -274,8 +274,7 @@ async fn is_same_pipeline(client: &Client, first_job: &Job, of_schedule: &Job) -
     if of_schedule.batch.is_none() || owner(first_job) != owner(of_schedule) {
         return Ok(false);
     }
-    let batch: Batch = client.get(&format!("{}/{id}", routes::BATCHES)).await?;
-    Ok(!batch.steps.is_empty())
+    Ok(!client.batch(id).await?.steps.is_empty())
 }
 
 /// The first job of each of these batches, in their order.
@@ -318,7 +317,7 @@ async fn newest_of_schedule(client: &Client, schedule: &Schedule) -> Result<Opti
     while job.batch.is_none()
         && let Some(retry) = &job.retried_as
     {
-        job = client.get(&format!("{JOBS}/{retry}")).await?;
+        job = client.job(retry).await?;
     }
     Ok(Some(job))
 }

@@ -194,7 +194,7 @@ fn cause_of(error: &ApiError) -> &str {
     match error {
         ApiError::Refused(problem) if problem.kind() == Some(ProblemKind::NotFound) => "no log store answers",
         ApiError::Refused(problem) => &problem.detail,
-        ApiError::NoAnswer { .. } | ApiError::BadAnswer { .. } => "the log store does not answer",
+        _ => "the log store does not answer",
     }
 }
 
@@ -204,7 +204,7 @@ fn is_away(error: &ApiError) -> bool {
         ApiError::Refused(problem) => {
             matches!(problem.kind(), Some(ProblemKind::LogStoreUnavailable | ProblemKind::NotFound))
         }
-        ApiError::NoAnswer { .. } | ApiError::BadAnswer { .. } => true,
+        _ => true,
     }
 }
 

@@ -88,7 +88,7 @@ impl Writer {
             self.chunks.clear();
         }
         if !self.chunks.contains_key(&item.job.id) {
-            let job: Job = client.get(&format!("/api/v1/jobs/{}", item.job.id)).await?;
+            let job = client.job(&item.job.id).await?;
             self.chunks.insert(item.job.id.clone(), self.target.fetch_chunk(client, &job).await?);
         }
         self.target.add_item(client, &self.chunks[&item.job.id], item, folder).await

@@ -29,7 +29,7 @@ pub(super) async fn warn(client: &Client, jobs: &SomeJobs, changes: &Map<String,
     let new: Vec<&String> =
         changes.get("files").and_then(Value::as_object).into_iter().flat_map(Map::keys).collect();
     for job in examples(client, jobs).await.unwrap_or_default() {
-        let Ok(mut fields) = client.get::<JobFields>(&format!("/api/v1/jobs/{}/fields", job.id)).await else {
+        let Ok(mut fields) = client.fields::<JobFields>(&job.id).await else {
             return;
         };
         let Ok(submitted) = job.submitted_at.parse::<jiff::Timestamp>() else { return };

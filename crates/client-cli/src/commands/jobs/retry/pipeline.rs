@@ -61,7 +61,7 @@ pub(crate) async fn prepare(client: &Client, jobs: &[Job], changes: &mut Fields)
         for job in changed.clone() {
             match step_of(job).filter(|_| each::is_shell(new_class.unwrap_or(&job.class), script)) {
                 Some(step) if seen.insert((&job.batch, &step.name)) => {
-                    let old: Value = client.get(&format!("/api/v1/jobs/{}/fields", job.id)).await?;
+                    let old: Value = client.fields(&job.id).await?;
                     let shell = StepShell::of_payload(old["payload"].as_str().unwrap_or_default());
                     kinds.insert(Some(ShellStep { has_each: step.each, shell }));
                 }
@@ -157,7 +157,7 @@ async fn inputs_of(client: &Client, run: &Batch, step: &str) -> Result<Vec<Strin
     };
     client.scan(&path, 1, take).await?;
     let Some(id) = newest else { return Ok(Vec::new()) };
-    let job: Fields = client.get(&format!("/api/v1/jobs/{id}/fields")).await?;
+    let job: Fields = client.fields(id).await?;
     // Its item says nothing about the other jobs of the step.
     let item = job.get("labels").and_then(|labels| labels[item::LABEL].as_str()).map(item::file_of);
     Ok(input_names(&job).into_iter().filter(|name| Some(name.as_str()) != item).collect())

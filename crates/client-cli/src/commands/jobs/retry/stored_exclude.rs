@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::{Batch, Job, Status};
+use api_types::{Batch, Job};
 use protocol::WarningCode;
 use protocol::level::EXCLUDE_LEVEL;
 use protocol::stored_file::overlap;
@@ -21,8 +21,7 @@ const STATES: &str = "scheduled,blocked,queued,running,failed,cancelled";
 
 /// Whether the cluster stores patterns.
 pub(super) async fn is_known(client: &Client) -> Result<bool, Failure> {
-    let status: Status = client.get("/api/v1/status").await?;
-    Ok(status.level >= EXCLUDE_LEVEL)
+    Ok(client.status().await?.level >= EXCLUDE_LEVEL)
 }
 
 /// The patterns of all jobs that the retry may reach, followed by the new ones.
@@ -47,7 +46,7 @@ pub(super) async fn combined(
     }
     let inputs = new.input_names()?;
     for ((_, patterns), id) in std::mem::take(&mut found.steps) {
-        let fields: Value = client.get(&format!("/api/v1/jobs/{id}/fields")).await?;
+        let fields: Value = client.fields(id).await?;
         let mut own = fields["files"].as_object().into_iter().flat_map(|files| files.keys());
         if own.any(|own| inputs.iter().any(|input| overlap(own, input))) {
             found.lists.insert(patterns);

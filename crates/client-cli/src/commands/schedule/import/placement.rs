@@ -52,7 +52,7 @@ pub(super) struct Placement<'a> {
 
 impl<'a> Placement<'a> {
     pub(super) async fn read(client: &Client, flags: &'a PlacementFlags) -> Result<Self, Failure> {
-        let mut status: Status = client.get("/api/v1/status").await?;
+        let mut status = client.status().await?;
         for _ in 1..STATUS_READS {
             let is_unnamed = |node: &Node| node.alive && node.machine.is_none();
             let has_reports = status.nodes.iter().any(|node| node.machine.is_some());
@@ -61,7 +61,7 @@ impl<'a> Placement<'a> {
                 break;
             }
             tokio::time::sleep(STATUS_PAUSE).await;
-            status = client.get("/api/v1/status").await?;
+            status = client.status().await?;
         }
         Ok(Self::of(flags, &status, &system::machine::identity()))
     }
