@@ -1,5 +1,6 @@
 //! The subcommands that ask a cluster, and how each of them begins and ends.
 
+mod change;
 pub mod cluster;
 mod jobs;
 mod list;
@@ -10,8 +11,9 @@ pub mod slurm;
 
 use clap::{Args, Subcommand};
 
+use crate::commands::change::{Change, ChangeFlags, PriorityFlags};
 use crate::commands::cluster::{alert, disk, drain, logs, nodes, restart, say, status, top, usage, verify};
-use crate::commands::jobs::{adjust, batch, exec, job, retry, run, submit, wait, webhook};
+use crate::commands::jobs::{batch, exec, job, output, retry, run, submit, wait, webhook};
 use crate::commands::people::{accounts, invite, secret};
 use crate::requests::client::{Client, ClientFlags, block_on};
 use crate::selection;
@@ -31,25 +33,25 @@ pub enum ClientCommand {
     /// List jobs, newest first
     Jobs(jobs::JobsFlags),
     /// Show jobs with their attempts and the end of their output
-    Job(selection::SomeJobs),
+    Job(selection::SelectionFlags),
     /// Wait until jobs or batches have ended
     Wait(wait::WaitFlags),
     /// Cancel jobs
-    Cancel(jobs::ChangeFlags),
+    Cancel(ChangeFlags),
     /// Repeat failed or cancelled jobs as new jobs, also with changes
     Retry(Box<retry::RetryCommand>),
     /// Keep waiting jobs from starting
-    Hold(jobs::ChangeFlags),
+    Hold(ChangeFlags),
     /// Let held jobs start
-    Release(jobs::ChangeFlags),
+    Release(ChangeFlags),
     /// Stop running jobs and queue them again
-    Requeue(jobs::ChangeFlags),
+    Requeue(ChangeFlags),
     /// Change the priority of waiting jobs
-    Priority(adjust::PriorityFlags),
+    Priority(PriorityFlags),
     /// Explain why a job waits, or why it runs on its node
     Why(selection::OneJob),
     /// Print the output of jobs, also as a table, or write their files
-    Output(job::OutputFlags),
+    Output(output::OutputFlags),
     /// List, show, retry or cancel batches: jobs submitted together
     #[command(subcommand)]
     Batch(batch::BatchCommand),
@@ -153,17 +155,17 @@ async fn run_with(client: &Client, command: ClientCommand, servers: Vec<String>)
         ClientCommand::Run(flags) => run::run(client, &flags.or_command()).await,
         ClientCommand::Exec(flags) => exec::run(client, flags).await,
         ClientCommand::Submit(flags) => submit::run(client, flags).await,
-        ClientCommand::Jobs(flags) => jobs::list(client, &flags).await,
-        ClientCommand::Job(jobs) => job::show(client, &jobs.without_names(client).await?).await,
-        ClientCommand::Wait(flags) => wait::run(client, &flags).await,
-        ClientCommand::Cancel(jobs) => jobs::cancel(client, &jobs).await,
+        ClientCommand::Jobs(flags) => jobs::list(client, flags).await,
+        ClientCommand::Job(jobs) => job::show(client, jobs).await,
+        ClientCommand::Wait(flags) => wait::run(client, flags).await,
+        ClientCommand::Cancel(jobs) => Change::cancel().run(client, jobs).await,
         ClientCommand::Retry(flags) => retry::run(client, *flags).await,
-        ClientCommand::Requeue(jobs) => adjust::requeue(client, &jobs).await,
-        ClientCommand::Hold(jobs) => adjust::hold(client, &jobs).await,
-        ClientCommand::Release(jobs) => adjust::release(client, &jobs).await,
-        ClientCommand::Priority(flags) => adjust::priority(client, &flags).await,
+        ClientCommand::Requeue(jobs) => Change::requeue().run(client, jobs).await,
+        ClientCommand::Hold(jobs) => Change::hold().run(client, jobs).await,
+        ClientCommand::Release(jobs) => Change::release().run(client, jobs).await,
+        ClientCommand::Priority(flags) => Change::priority(flags.priority).run(client, flags.jobs).await,
         ClientCommand::Why(job) => job::why(client, &job).await,
-        ClientCommand::Output(flags) => job::output(client, &flags).await,
+        ClientCommand::Output(flags) => output::run(client, flags).await,
         ClientCommand::Batch(command) => batch::run(client, command).await,
         ClientCommand::Pipeline(command) => pipeline::run(client, command).await,
         ClientCommand::Schedule(command) => schedule::run(client, command).await,

@@ -2,5 +2,6 @@
 
 pub(crate) mod account_login;
 pub mod client;
+pub(crate) mod list;
 pub mod logins;
 pub mod routes;

@@ -17,7 +17,7 @@ use protocol::WarningCode;
 
 use self::target::{ResultFiles, Target};
 use crate::requests::client::Client;
-use crate::selection::Filters;
+use crate::selection::filter::Filter;
 use crate::selection::lookup::parse_id;
 use crate::selection::runs::newest_jobs;
 use crate::terminal::exit::Failure;
@@ -35,7 +35,7 @@ pub(crate) fn no_match() -> Failure {
 }
 
 /// Writes the files of the jobs that match.
-pub(crate) async fn write_to(client: &Client, filters: &Filters, target: &mut Target) -> Result<(), Failure> {
+pub(crate) async fn write_to(client: &Client, filters: &Filter, target: &mut Target) -> Result<(), Failure> {
     let read = async |job: Job| {
         let job = whole(client, job, true).await?;
         ResultFiles::of(client, &job, "").await.map(|files| (job, files))

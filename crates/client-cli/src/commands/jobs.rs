@@ -1,10 +1,9 @@
-//! `jobs`: lists jobs, newest first. `retry` and `cancel`: change single jobs, or all that match filters.
+//! `jobs`: lists jobs, newest first. The modules are the other commands about jobs.
 
-pub(crate) mod adjust;
 pub(crate) mod batch;
 pub(crate) mod exec;
 pub(crate) mod job;
-pub(crate) mod results;
+pub(crate) mod output;
 pub(crate) mod retry;
 pub(crate) mod run;
 pub(crate) mod submit;
@@ -14,26 +13,20 @@ pub(crate) mod webhook;
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 
-use api_types::{ChangedJobs, Job};
+use api_types::Job;
 use clap::Args;
-use http_service::ApiRequest;
 use jiff::Timestamp;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
 
 use crate::commands::list::{self, PageFlags};
-use crate::requests::client::{self, Client, with_query};
-use crate::requests::routes::{self, JobOrBatch};
-use crate::results::ends;
+use crate::requests::client::Client;
+use crate::requests::routes::JOBS;
+use crate::selection::filter::FilterFlags;
 use crate::selection::lookup::names::Word;
 use crate::selection::lookup::short_name;
-use crate::selection::{Filters, SomeJobs, other_users, person};
-use crate::terminal::exit::{Exit, Failure, Outcome};
-use crate::terminal::output::{self, cell, row, safe};
-use crate::terminal::warnings;
+use crate::selection::person;
+use crate::terminal::exit::Outcome;
+use crate::terminal::output::{cell, duration, row};
 
-/// Most jobs in one request that changes all matching jobs, so that each answer arrives in time.
-pub(crate) const BATCH_JOBS: &str = "1000";
 /// Longest command or item in the list, in characters.
 const COMMAND_CHARS: usize = 40;
 
@@ -44,28 +37,18 @@ pub struct JobsFlags {
     #[arg(value_name = "NAME", conflicts_with = "batch")]
     word: Option<Word>,
     #[command(flatten, next_help_heading = "Filters")]
-    filters: Filters,
+    filters: FilterFlags,
     #[command(flatten, next_help_heading = "List")]
     page: PageFlags,
 }
 
-/// Jobs to change.
-#[derive(Debug, Args)]
-pub struct ChangeFlags {
-    /// Do not ask before changing jobs of other users
-    #[arg(short, long)]
-    pub(crate) yes: bool,
-    #[command(flatten)]
-    pub(crate) jobs: SomeJobs,
-}
-
 /// Lists jobs.
-pub(crate) async fn list(client: &Client, flags: &JobsFlags) -> Outcome {
+pub(crate) async fn list(client: &Client, flags: JobsFlags) -> Outcome {
     let filters = match &flags.word {
         Some(word) => flags.filters.with_word(client, word).await?,
-        None => flags.filters.with_batch_id(client).await?,
+        None => flags.filters.resolve(client).await?,
     };
-    let path = filters.path("/api/v1/jobs");
+    let path = filters.path(JOBS);
     let is_terminal = std::io::stdout().is_terminal();
     let table = |jobs: &[Job], is_whole| rows(jobs, Timestamp::now(), is_terminal, is_whole);
     let exit = list::print(client, &path, &flags.page, STATE_COLUMN, table).await?;
@@ -82,7 +65,7 @@ fn rows(jobs: &[Job], now: Timestamp, is_terminal: bool, is_whole: bool) -> Vec<
     let mut rows = vec![row!["ID", "NAME", "CLASS", "COMMAND", "STATE", "NODE", "DURATION", "AGE", "USER"]];
     let time = |text: Option<&String>| text?.parse::<Timestamp>().ok();
     let since = |begin, end: Timestamp| {
-        cell(time(begin).map(|begin| output::duration(end.duration_since(begin).unsigned_abs())))
+        cell(time(begin).map(|begin| duration(end.duration_since(begin).unsigned_abs())))
     };
     for job in jobs {
         rows.push(row![
@@ -125,128 +108,10 @@ fn state(job: &Job) -> String {
     }
 }
 
-/// Runs `cancel`.
-pub(crate) async fn cancel(client: &Client, flags: &ChangeFlags) -> Outcome {
-    if !flags.yes && !may_cancel(client, &flags.jobs).await? {
-        return Err(Failure::error("nothing was cancelled"));
-    }
-    change_jobs(client, &flags.jobs, "cancel", |job| &job.state, ends::summary).await
-}
-
-async fn may_cancel(client: &Client, jobs: &SomeJobs) -> Result<bool, Failure> {
-    other_users::may_change(client, jobs, "cancel", "queued,scheduled,blocked,running").await
-}
-
-/// Runs `retry` without changes.
-pub(crate) async fn retry(client: &Client, jobs: &SomeJobs) -> Outcome {
-    change_jobs(client, jobs, "retry", |job| &job.id, ends::retried).await
-}
-
-/// Changes the named jobs and batches, and prints a line for each. Without names, changes all jobs that match the filters.
-async fn change_jobs<B: DeserializeOwned>(
-    client: &Client,
-    jobs: &SomeJobs,
-    verb: &str,
-    of_job: fn(&Job) -> &String,
-    of_batch: fn(&B) -> String,
-) -> Outcome {
-    if !jobs.are_named() {
-        return change_all(client, &jobs.filters, verb, None).await;
-    }
-    let mut answers = Vec::new();
-    for id in jobs.ids(client).await? {
-        let answer = routes::of_job_or_batch(client, id, Some((verb, &client::new_key()?))).await?;
-        if verb == "retry" {
-            answer.print_warnings();
-            if jobs.is_one()
-                && matches!(answer, JobOrBatch::Job(_))
-                && crate::terminal::notes::shows_progress()
-            {
-                name_dependent(client, id).await;
-            }
-        }
-        match answer {
-            answer if client.json => answers.push(answer),
-            JobOrBatch::Job(job) => output::line(&safe(of_job(&job)))?,
-            JobOrBatch::Batch(batch) => output::line(&of_batch(&batch))?,
-        }
-    }
-    if client.json {
-        output::json_of(&answers, jobs.is_one())?;
-    }
-    Ok(Exit::Ok)
-}
-
-/// Names a job that has failed because of a retried one, and stays so.
-async fn name_dependent(client: &Client, id: protocol::JobId) {
-    let Ok(related) = client.get::<api_types::Dependencies>(&format!("/api/v1/jobs/{id}/dependencies")).await
-    else {
-        return;
-    };
-    if let Some(job) = related.dependents.iter().find(|job| job.reason.as_deref() == Some("dependency")) {
-        let name = safe(&short_name(job));
-        crate::terminal::notes::print(&format!(
-            "{name} has failed because of it; to run that after the new job: understudy retry {name}"
-        ));
-    }
-}
-
-/// Changes all matching jobs and prints the ids in the answers. `route` is the last part of the path.
-pub(crate) async fn change_all(
-    client: &Client,
-    filters: &Filters,
-    route: &str,
-    body: Option<&Value>,
-) -> Outcome {
-    let states = if route == "cancel" { "scheduled,blocked,queued,running" } else { "failed,cancelled" };
-    filters.clone().or_states(states).check_batches(client).await;
-    let path = filters.with_batch_id(client).await?.path(&format!("/api/v1/jobs/{route}"));
-    let ids = change_matching(client, &with_query(&path, [("limit", Some(BATCH_JOBS))]), body).await?;
-    filters.warn_of_schedule(client).await;
-    if client.json {
-        output::json(&json!({ "ids": ids }))?;
-    } else if ids.is_empty() {
-        crate::terminal::notes::print("no job matches");
-    }
-    Ok(Exit::Ok)
-}
-
-/// Repeats the request until all matching jobs are changed. All requests have the same idempotency key.
-pub(crate) async fn change_matching(
-    client: &Client,
-    path: &str,
-    body: Option<&Value>,
-) -> Result<Vec<String>, Failure> {
-    change_in_pages(client, path, body, !client.json).await
-}
-
-/// The same, with or without printing the ids.
-pub(crate) async fn change_in_pages(
-    client: &Client,
-    path: &str,
-    body: Option<&Value>,
-    prints_ids: bool,
-) -> Result<Vec<String>, Failure> {
-    let (key, mut ids, mut after) = (client::new_key()?, Vec::new(), None);
-    loop {
-        let path = with_query(path, [("after", after.as_deref())]);
-        let request = body.into_iter().fold(ApiRequest::post(&path, &key), ApiRequest::body);
-        let changed: ChangedJobs =
-            client.api.json(request.with_patience(client::PATIENCE)).await.map_err(client::of_newer_route)?;
-        if prints_ids {
-            changed.ids.iter().try_for_each(|id| output::line(id))?;
-        }
-        warnings::print(&changed.warnings);
-        ids.extend(changed.ids);
-        after = changed.next;
-        if after.is_none() {
-            return Ok(ids);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

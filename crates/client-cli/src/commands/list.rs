@@ -127,6 +127,6 @@ mod tests {
             (&page.items, &page.json),
             (&vec![1, 2], &json!({"items": [1, 2], "next": "c", "rev": "3"}))
         );
-        assert!(client.scan("/list", 2, |item: u8| item == 2).await.unwrap());
+        assert_eq!(client.list::<u8>("/list", 2).rest().await.unwrap(), [1, 2]);
     }
 }

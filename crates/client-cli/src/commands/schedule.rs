@@ -139,7 +139,7 @@ async fn run_now(client: &Client, name: &str, path: &str) -> Outcome {
     };
     warnings::print_with_older(&job.warnings, job.warning.as_ref());
     let id = job.batch.as_ref().unwrap_or(&job.id);
-    // Older nodes do not set the label, and the job may have no room for it.
+    // Nodes before 0.6.0 do not set the label, and the job may have no room for it.
     if !job.labels.contains_key(STARTED_BY_LABEL) {
         let name = output::quoted(name);
         let text =

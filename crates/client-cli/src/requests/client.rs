@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use api_types::ErrorCode;
-use api_types::{Answer, FieldError, Identity, Page, ProblemKind};
+use api_types::{Answer, FieldError, Identity, ProblemKind};
 use clap::Args;
 use http_service::{ApiError, ApiRequest, Authorities, RandomKeyError, ServerListError, Token, TokenList};
 use serde::de::DeserializeOwned;
@@ -177,28 +177,6 @@ impl Client {
     /// Prints an answer: with `--json` as the node sent it, else by `text`.
     pub fn print<T>(&self, answer: &Answer<T>, text: impl FnOnce(&T) -> Result<(), Failure>) -> Outcome {
         if self.json { output::json(answer) } else { text(answer) }.map(|()| Exit::Ok)
-    }
-
-    /// Shows the items of a list to `is_enough`, page after page, until it returns true. Returns false if that has not happened
-    /// within `most` items, and there are more.
-    pub(crate) async fn scan<T: DeserializeOwned + Default>(
-        &self,
-        path: &str,
-        most: usize,
-        mut is_enough: impl FnMut(T) -> bool,
-    ) -> Result<bool, ApiError> {
-        let (limit, mut after) = (most.min(PAGE_ITEMS).to_string(), None);
-        let mut seen = 0;
-        // A page can be short or empty: a node searches only for a limited time.
-        while seen < most {
-            let page: Page<T> =
-                self.get(&with_query(path, [("limit", Some(&*limit)), ("after", after.as_deref())])).await?;
-            (after, seen) = (page.next, seen + page.items.len());
-            if page.items.into_iter().any(&mut is_enough) || after.is_none() {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 }
 

@@ -11,7 +11,6 @@ use serde::de::DeserializeOwned;
 
 use crate::requests::client::{self, Client};
 use crate::terminal::exit::Failure;
-use crate::terminal::warnings;
 
 pub(crate) const JOBS: &str = "/api/v1/jobs";
 pub(crate) const BATCHES: &str = "/api/v1/batches";
@@ -42,52 +41,28 @@ impl Client {
         self.get(&format!("{BATCHES}/{id}")).await
     }
 
+    /// Asks for the job first, so that it takes a single request.
+    pub(crate) async fn job_or_batch(&self, id: JobId) -> Result<JobOrBatch, ApiError> {
+        match self.get(&format!("{JOBS}/{id}")).await {
+            Err(error) if is_unknown(&error) => match self.batch(id).await {
+                Ok(batch) => Ok(JobOrBatch::Batch(Box::new(batch))),
+                Err(other) => Err(if is_unknown(&other) { error } else { without_id(other, id) }),
+            },
+            answered => answered.map(JobOrBatch::Job),
+        }
+    }
+
     pub(crate) async fn status(&self) -> Result<Status, ApiError> {
         self.get("/api/v1/status").await
     }
 }
 
-/// The answer about an id: a job, or what is answered of a batch.
+/// What has an id.
 #[derive(Clone, Debug, Serialize)]
-#[serde(untagged, bound = "")]
-pub(crate) enum JobOrBatch<B = Batch> {
+#[serde(untagged)]
+pub(crate) enum JobOrBatch {
     Job(Box<Answer<Job>>),
-    Batch(Box<Answer<B>>),
-}
-
-impl<B> JobOrBatch<B> {
-    /// Prints the warnings in the answer to a request that has made jobs.
-    pub(crate) fn print_warnings(&self) {
-        match self {
-            Self::Job(job) => warnings::print_with_older(&job.warnings, job.warning.as_ref()),
-            Self::Batch(batch) => {
-                let all: Vec<api_types::Warning> =
-                    serde_json::from_value(batch.json["warnings"].clone()).unwrap_or_default();
-                warnings::print(&all);
-            }
-        }
-    }
-}
-
-/// Sends a request about a job, or if there is none with this id, about the batch. With a verb and a key, it is a change.
-pub(crate) async fn of_job_or_batch<B: DeserializeOwned>(
-    client: &Client,
-    id: JobId,
-    change: Option<(&str, &str)>,
-) -> Result<JobOrBatch<B>, ApiError> {
-    let verb = change.map(|(verb, _)| format!("/{verb}")).unwrap_or_default();
-    let (of_job, of_batch) = (format!("/api/v1/jobs/{id}{verb}"), format!("{BATCHES}/{id}{verb}"));
-    let request = |path| match change {
-        Some((_, key)) => ApiRequest::post(path, key).with_patience(client::PATIENCE),
-        None => ApiRequest::get(path),
-    };
-    match client.api.json(request(&of_job)).await {
-        Err(error) if is_unknown(&error) => match client.api.json(request(&of_batch)).await {
-            Err(other) if is_unknown(&other) => Err(error),
-            answered => answered.map(JobOrBatch::Batch).map_err(|error| without_id(error, id)),
-        },
-        answered => answered.map(JobOrBatch::Job),
-    }
+    Batch(Box<Answer<Batch>>),
 }
 
 /// Takes the id of a batch out of its refusal, where it would be shown as that of a job.
@@ -138,7 +113,7 @@ pub(crate) async fn pipeline_run(client: &Client, id: JobId) -> Result<Option<Bo
     }
 }
 
-/// Older nodes have no summary, and commands can do without it.
+/// Nodes before 0.3.0 have no summary, and commands can do without it.
 pub(crate) async fn read_summary(client: &Client, id: &str) -> BatchSummary {
     let path = format!("{BATCHES}/{id}/summary?parts=1&stale=1");
     client.api.json(ApiRequest::get(&path)).await.unwrap_or_default()

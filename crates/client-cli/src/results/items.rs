@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use api_types::{Item, ItemFilter, ItemOutput, ItemPage, Job, ValueSource};
+use api_types::{Item, ItemFilter, ItemOutput, ItemPage, ValueSource};
 use futures_util::{Stream, stream};
 use http_service::{ApiError, ApiRequest};
 use protocol::{JobId, WarningCode};
@@ -13,9 +13,10 @@ use crate::requests::client::{self, Client, with_query};
 use crate::requests::routes::{self, BATCHES};
 use crate::results;
 use crate::results::chunks;
+use crate::selection::Selection;
+use crate::selection::filter::Filter;
 use crate::selection::lookup::parse_id;
 use crate::selection::runs::{self, Run};
-use crate::selection::{Filters, SomeJobs};
 use crate::terminal::exit::Failure;
 use crate::terminal::{interrupt, warnings};
 
@@ -26,6 +27,13 @@ const WAIT: Duration = Duration::from_secs(20);
 
 /// Numbers of items by state.
 pub(crate) type Counts = BTreeMap<String, u32>;
+
+/// Where a retry takes the place of its first run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Retries {
+    Merged,
+    MergedInBatches,
+}
 
 /// What items come from.
 #[derive(Clone)]
@@ -77,19 +85,21 @@ impl<'a> Items<'a> {
         Self::new(client, runs.into_iter().map(|run| Source::Job(Box::new(run))))
     }
 
-    /// The named jobs and batches. With `follow`, once the run of a pipeline has all its jobs.
-    pub(crate) async fn named(client: &'a Client, jobs: &SomeJobs, follow: bool) -> Result<Self, Failure> {
+    /// The selected items. A batch stands for all its items. With `follow`, once the run of a pipeline has all its jobs.
+    pub(crate) async fn of(client: &'a Client, jobs: &Selection, follow: bool) -> Result<Self, Failure> {
+        if let Some(filter) = jobs.filter() {
+            if follow {
+                filter.wait_for_items(client).await?;
+            }
+            return Self::matching(client, filter, Retries::Merged).await;
+        }
         let mut sources = Vec::new();
         for id in jobs.ids(client).await? {
             match client.job(id).await {
                 Ok(job) => sources.push(Source::Job(Box::new(Run::alone(client, job).await?))),
-                Err(error) if routes::is_unknown(&error) => {
-                    let filters = Filters::of_batch(id);
-                    if !has_job(client, &filters).await? {
-                        return Err(error.into());
-                    }
+                Err(error) if routes::is_unknown(&error) && Filter::of_batch(id).has_job(client).await? => {
                     if follow {
-                        filters.wait_for_items(client).await?;
+                        routes::wait_for_items(client, id, None).await?;
                     }
                     sources.push(Source::Batch { id, after: None });
                 }
@@ -99,20 +109,34 @@ impl<'a> Items<'a> {
         Ok(Self::new(client, sources))
     }
 
-    /// The items that match, if the filters name a batch by its id.
-    pub(crate) async fn in_batch(client: &'a Client, filters: &Filters) -> Result<Option<Self>, Failure> {
-        let Some(id) = filters.batch_id() else { return Ok(None) };
-        let (of_jobs, filter) = filters.split()?;
+    /// The items that match, the oldest first.
+    pub(crate) async fn matching(
+        client: &'a Client,
+        matching: &Filter,
+        retries: Retries,
+    ) -> Result<Self, Failure> {
+        let Some(id) = matching.batch_id() else {
+            let jobs = runs::all_jobs(client, matching).await?;
+            let is_in_batch = jobs.iter().any(|job| job.batch.is_some() && job.retry_of.is_some());
+            let runs = if retries == Retries::Merged || is_in_batch {
+                runs::merge_retries(client, jobs).await?
+            } else {
+                jobs.into_iter().rev().map(|job| Run { job, earlier: Vec::new() }).collect()
+            };
+            matching.check_chunks(client, &runs).await?;
+            return Ok(Self::of_runs(client, runs));
+        };
+        let (of_jobs, filter) = matching.split()?;
         // Pages are read when they are needed, and by then a job may have left such a state.
         let is_of_moment = filter.states.iter().any(|state| !api_types::is_final(state));
         if of_jobs.is_only_batch() && !is_of_moment {
-            return Ok(Some(Self { filter, ..Self::of_batch(client, id) }));
+            return Ok(Self { filter, ..Self::of_batch(client, id) });
         }
         // The node checks the values of all filters.
-        has_job(client, filters).await?;
+        matching.has_job(client).await?;
         let runs = runs::newest_runs(client, &of_jobs).await?;
         of_jobs.check_chunks(client, &runs).await?;
-        Ok(Some(Self { filter, ..Self::of_runs(client, runs) }))
+        Ok(Self { filter, ..Self::of_runs(client, runs) })
     }
 
     /// The batch that all items belong to.
@@ -185,7 +209,7 @@ impl<'a> Items<'a> {
             interrupt::waits_for(&[id]);
         }
         let Some(page) = self.page(id, after.as_deref(), PAGE_ITEMS).await? else {
-            for run in runs::newest_runs(self.client, &Filters::of_batch(id)).await?.into_iter().rev() {
+            for run in runs::newest_runs(self.client, &Filter::of_batch(id)).await?.into_iter().rev() {
                 self.sources.push_front(Source::Job(Box::new(run)));
             }
             return Ok(());
@@ -224,16 +248,6 @@ impl<'a> Items<'a> {
 fn has_no_list(error: &ApiError) -> bool {
     let is_closed = matches!(error, ApiError::Refused(problem) if problem.status == 403);
     is_closed || client::lacks_route(error) || client::lacks_parameter(error) || routes::is_unknown(error)
-}
-
-async fn has_job(client: &Client, filters: &Filters) -> Result<bool, Failure> {
-    let mut has_job = false;
-    let found = |_: Job| {
-        has_job = true;
-        true
-    };
-    client.scan(&filters.path("/api/v1/jobs"), 1, found).await?;
-    Ok(has_job)
 }
 
 fn warn_of_gaps(page: &ItemPage) {

@@ -11,6 +11,7 @@ use protocol::{JobId, WarningCode};
 use slurm::record::Record;
 
 use crate::requests::client::{Client, MAX_ITEMS, with_query};
+use crate::requests::routes::JOBS;
 use crate::selection::person::Person;
 use crate::terminal::exit::Failure;
 use crate::terminal::warnings;
@@ -50,14 +51,6 @@ impl FromStr for JobRef {
 }
 
 impl JobRef {
-    /// Finds the job. `latest` is the newest one of a batch.
-    pub(crate) async fn resolve_job(&self, client: &Client) -> Result<JobId, Failure> {
-        match self {
-            Self::Latest => parse_id(&latest(client).await?.id),
-            Self::Part(_) | Self::Number(_) => self.resolve(client).await,
-        }
-    }
-
     /// Finds the job or batch. Asks the cluster unless the id is typed in full.
     pub(crate) async fn resolve(&self, client: &Client) -> Result<JobId, Failure> {
         let part = match self {
@@ -121,27 +114,19 @@ async fn latest_of<const N: usize>(
     me: &Person,
     filters: [(&str, Option<&str>); N],
 ) -> Result<Option<Job>, Failure> {
-    let path = with_query("/api/v1/jobs", filters);
-    let mut found = None;
-    let mut is_it = |job: Job| {
-        found = Some(job).filter(|job| me.has_typed(job));
-        found.is_some()
-    };
     // Usually the first job is the one.
-    if !client.scan(&path, 1, &mut is_it).await? && !client.scan(&path, MAX_ITEMS, &mut is_it).await? {
-        return Err(Failure::error(format!("none of the latest {MAX_ITEMS} jobs is yours: type its id")));
+    for most in [1, MAX_ITEMS] {
+        let mut list = client.list(&with_query(JOBS, filters), most);
+        let found = list.find(1, |job| me.has_typed(job)).await?.pop();
+        if found.is_some() || !list.has_more {
+            return Ok(found);
+        }
     }
-    Ok(found)
+    Err(Failure::error(format!("none of the latest {MAX_ITEMS} jobs is yours: type its id")))
 }
 
 async fn find_number(client: &Client, number: u64) -> Result<Job, Failure> {
-    let mut found = None;
-    client
-        .scan(&format!("/api/v1/jobs?number={number}"), 1, |job: Job| {
-            found = Some(job);
-            true
-        })
-        .await?;
+    let found = client.first_job(&format!("{JOBS}?number={number}")).await?;
     found.ok_or_else(|| Failure::error(format!("no job has the number %{number}")))
 }
 
@@ -173,16 +158,13 @@ async fn warn_of_array(client: &Client, number: u64) {
 
 /// Returns up to two ids that begin or end with `part`.
 async fn find_ids(client: &Client, part: &str) -> Result<Vec<String>, Failure> {
-    let mut matching = Vec::new();
+    let mut list = client.list::<Job>(&with_query(JOBS, [("q", Some(part))]), MAX_ITEMS);
     // The text may also stand in labels, so a page can hold many jobs and none that is meant.
-    let is_enough = |job: Job| {
-        matching.extend(Some(job.id).filter(|id| id.starts_with(part) || id.ends_with(part)));
-        matching.len() > 1
-    };
-    if !client.scan(&with_query("/api/v1/jobs", [("q", Some(part))]), MAX_ITEMS, is_enough).await? {
+    let jobs = list.find(2, |job| job.id.starts_with(part) || job.id.ends_with(part)).await?;
+    if jobs.len() < 2 && list.has_more {
         return Err(Failure::usage(format!("{part} is in more than {MAX_ITEMS} jobs: type the whole id")));
     }
-    Ok(matching)
+    Ok(jobs.into_iter().map(|job| job.id).collect())
 }
 
 /// Reads the id in an answer.

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use api_types::{Batch, Job};
-use protocol::JobId;
+use api_types::Job;
+use protocol::JobState;
 
 use crate::requests::client::{Client, MAX_ITEMS};
-use crate::requests::routes::{self, JobOrBatch};
-use crate::selection::{Filters, SomeJobs, person};
+use crate::selection::{Selection, person};
 use crate::terminal::exit::Failure;
 use crate::terminal::output;
 use crate::terminal::question::{agrees, can_ask};
@@ -16,21 +15,16 @@ use crate::terminal::question::{agrees, can_ask};
 /// nobody is asked, and only a cancel by filter warns.
 pub(crate) async fn may_change(
     client: &Client,
-    jobs: &SomeJobs,
+    jobs: &Selection,
     action: &str,
-    states: &str,
+    states: &[JobState],
 ) -> Result<bool, Failure> {
     let is_asked = !client.json && can_ask();
-    let is_warned = action == "cancel" && !jobs.are_named() && !jobs.filters.names_owner();
+    let is_warned = action == "cancel" && jobs.filter().is_some_and(|filter| !filter.names_owner());
     let Some(me) = person::user().filter(|_| is_asked || is_warned) else { return Ok(true) };
     let mut owners = Owners { me, jobs: 0, others: BTreeMap::new() };
-    if jobs.are_named() {
-        for id in jobs.ids(client).await? {
-            owners.add_named(client, id, states).await?;
-        }
-    } else {
-        let filters = jobs.filters.with_batch_id(client).await?;
-        owners.add_matching(client, filters.or_states(states)).await?;
+    for part in &jobs.parts {
+        part.visit(client, states, MAX_ITEMS, |job| owners.add(&job)).await?;
     }
     let Some(question) = owners.question(action) else { return Ok(true) };
     if !is_asked {
@@ -52,25 +46,6 @@ struct Owners {
 }
 
 impl Owners {
-    async fn add_named(&mut self, client: &Client, id: JobId, states: &str) -> Result<(), Failure> {
-        match routes::of_job_or_batch::<Batch>(client, id, None).await? {
-            JobOrBatch::Job(job) => self.add(&job),
-            JobOrBatch::Batch(_) => {
-                self.add_matching(client, Filters::of_batch(id).or_states(states)).await?
-            }
-        }
-        Ok(())
-    }
-
-    async fn add_matching(&mut self, client: &Client, filters: Filters) -> Result<(), Failure> {
-        let add = |job| {
-            self.add(&job);
-            false
-        };
-        client.scan(&filters.path("/api/v1/jobs"), MAX_ITEMS, add).await?;
-        Ok(())
-    }
-
     fn add(&mut self, job: &Job) {
         self.jobs += 1;
         if !job.user.is_empty() && job.user != self.me {

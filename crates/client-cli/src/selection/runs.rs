@@ -7,7 +7,7 @@ use protocol::limits::BATCH_JOBS;
 
 use crate::requests::client::Client;
 use crate::requests::routes;
-use crate::selection::Filters;
+use crate::selection::filter::Filter;
 use crate::terminal::exit::Failure;
 
 /// Most jobs that one filter or batch may give: a full batch, with room for its retries.
@@ -31,45 +31,55 @@ impl Run {
 }
 
 /// The jobs that match, without those that were retried.
-pub(crate) async fn newest_jobs(client: &Client, filters: &Filters) -> Result<Vec<Job>, Failure> {
-    Ok(newest_runs(client, filters).await?.into_iter().map(|run| run.job).collect())
+pub(crate) async fn newest_jobs(client: &Client, filter: &Filter) -> Result<Vec<Job>, Failure> {
+    Ok(newest_runs(client, filter).await?.into_iter().map(|run| run.job).collect())
 }
 
 /// The jobs that match, newest first.
-pub(crate) async fn all_jobs(client: &Client, filters: &Filters) -> Result<Vec<Job>, Failure> {
+pub(crate) async fn all_jobs(client: &Client, filter: &Filter) -> Result<Vec<Job>, Failure> {
     let mut jobs = Vec::new();
-    let add = |job: Job| {
-        jobs.push(job);
-        false
-    };
-    if !client.scan(&filters.path("/api/v1/jobs"), MAX_JOBS, add).await? {
-        return Err(Failure::usage(format!("more than {MAX_JOBS} jobs match: add a filter")));
-    }
-    filters.warn_of_schedule(client).await;
-    filters.warn_of_batches(&jobs.iter().filter_map(|job| job.batch.clone()).collect());
+    filter.visit_all(client, MAX_JOBS, |job| jobs.push(job)).await?;
     Ok(jobs)
 }
 
 /// The jobs that match. A job that was retried counts as its newest run, which takes the place of the first.
-pub(crate) async fn newest_runs(client: &Client, filters: &Filters) -> Result<Vec<Run>, Failure> {
-    let mut runs = merge_retries(client, all_jobs(client, filters).await?).await?;
-    filters.sort_by_step(client, &mut runs, |run| run.job.labels.get("step")).await?;
+pub(crate) async fn newest_runs(client: &Client, filter: &Filter) -> Result<Vec<Run>, Failure> {
+    let mut runs = merge_retries(client, all_jobs(client, filter).await?).await?;
+    filter.sort_by_step(client, &mut runs, |run| run.job.labels.get("step")).await?;
     Ok(runs)
 }
 
 /// The newest run of each job, in the order of the first runs. `jobs` begins with the newest.
-pub(crate) async fn merge_retries(client: &Client, jobs: Vec<Job>) -> Result<Vec<Run>, Failure> {
+pub(crate) async fn merge_retries(client: &Client, mut jobs: Vec<Job>) -> Result<Vec<Run>, Failure> {
     let earlier = jobs.iter().map(|job| (job.id.clone(), job.retry_of.clone())).collect();
-    let mut runs: BTreeMap<String, Run> = BTreeMap::new();
-    for mut job in jobs {
-        add_first_run(client, &mut job, &earlier).await?;
-        match runs.get_mut(job.first_id()) {
-            Some(run) => run.earlier.push(job.id),
-            None => _ = runs.insert(job.first_id().to_string(), Run { job, earlier: Vec::new() }),
-        }
+    for job in &mut jobs {
+        add_first_run(client, job, &earlier).await?;
+    }
+    let mut runs = Vec::new();
+    for mut all in group(jobs.into_iter().rev(), |job| [job.id.clone(), job.first_id().to_string()]) {
+        let Some(job) = all.pop() else { continue };
+        runs.push(Run { job, earlier: all.into_iter().rev().map(|job| job.id).collect() });
     }
     // Ids grow with time, and within a batch by one.
-    Ok(runs.into_values().collect())
+    runs.sort_by(|a, b| a.job.first_id().cmp(b.job.first_id()));
+    Ok(runs)
+}
+
+/// The runs of each job, which come oldest first and stay so. `ids` gives the id of a run, and that of its first run.
+pub(crate) fn group<T, Id: Ord>(runs: impl Iterator<Item = T>, ids: impl Fn(&T) -> [Id; 2]) -> Vec<Vec<T>> {
+    let (mut groups, mut group_of) = (Vec::<Vec<T>>::new(), BTreeMap::new());
+    for run in runs {
+        let [id, first] = ids(&run);
+        // A job that is named twice counts twice.
+        let index = group_of.get(&first).copied().filter(|_| id != first).unwrap_or(groups.len());
+        // Nodes before 0.6.0 name the run before in place of the first.
+        group_of.extend([(id, index), (first, index)]);
+        match groups.get_mut(index) {
+            Some(group) => group.push(run),
+            None => groups.push(vec![run]),
+        }
+    }
+    groups
 }
 
 /// Finds the first run of a retry, which nodes before 0.6.0 do not name. `earlier` has `retry_of` of jobs that are known.

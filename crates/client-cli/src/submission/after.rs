@@ -88,7 +88,9 @@ impl AfterFlags {
         for (source, pattern) in &self.input_from {
             let id = source_id(client, source).await?;
             let parsed = lookup::parse_id(&id)?;
-            if chunks::is_chunked(client, parsed).await? || chunks::find(client, parsed).await?.is_some() {
+            if chunks::is_chunked(client, parsed).await?
+                || chunks::is_chunk(chunks::listed(client, parsed).await?)
+            {
                 let text = "was submitted with --chunk, so its files are not where a job expects them; submit it without, or fetch them by output --files";
                 return Err(Failure::usage(format!(
                     "--input-from {}: {text}",

@@ -50,7 +50,7 @@ pub(crate) async fn send<T: DeserializeOwned>(
     send_as(client, ApiRequest::post(path, key).with_wait(wait), body).await
 }
 
-/// Like [`send`], with any method.
+/// Like [`send`], with any method. Only nodes before 0.6.0 need the second try.
 pub(crate) async fn send_as<T: DeserializeOwned>(
     client: &Client,
     request: ApiRequest<'_>,

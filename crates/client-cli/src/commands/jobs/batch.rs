@@ -10,15 +10,16 @@ use clap::{Args, Subcommand};
 use protocol::{JobId, WarningCode};
 use text::text_of_bytes;
 
+use crate::commands::change::Change;
 use crate::commands::jobs::retry::{self, JobChangeFlags};
 use crate::commands::list::{self, PageFlags};
 use crate::requests::client::Client;
 use crate::requests::routes::{BATCHES, SHOWN_SLICE, SLICE, is_unknown, poll, read_summary};
 use crate::results::ends::{counts, memory_flag, step_counts, summary};
 use crate::results::items::{Counts, Items, text_of_counts};
-use crate::selection::chunks;
 use crate::selection::lookup::batch::resolve;
 use crate::selection::lookup::short_id;
+use crate::selection::{Selection, chunks};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, cell, local_time, row, safe};
 use crate::terminal::{meter, notes, warnings};
@@ -63,16 +64,13 @@ pub struct BatchName {
 
 /// Runs a subcommand of `batch`.
 pub(crate) async fn run(client: &Client, command: BatchCommand) -> Outcome {
-    let path = async |batch: BatchName, verb: &str| {
-        resolve(client, &batch.id).await.map(|id| format!("{BATCHES}/{id}{verb}"))
-    };
     match command {
         BatchCommand::List(page) => {
             let table = |batches: &[Batch], _| rows(batches, std::io::stdout().is_terminal());
             list::print(client, BATCHES, &page, 2, table).await
         }
         BatchCommand::Show(batch) => {
-            let batch: Answer<Batch> = client.get(&path(batch, "").await?).await?;
+            let batch = client.batch(resolve(client, &batch.id).await?).await?;
             if client.json {
                 output::json(&batch)?
             } else {
@@ -81,13 +79,11 @@ pub(crate) async fn run(client: &Client, command: BatchCommand) -> Outcome {
             Ok(Exit::Ok)
         }
         BatchCommand::Retry { batch, changes, repeats_final } => {
-            retry::of_batch(client, &path(batch, "").await?, *changes, repeats_final).await
+            retry::of_batch(client, resolve(client, &batch.id).await?, *changes, repeats_final).await
         }
         BatchCommand::Cancel { batch, yes } => {
             let id = resolve(client, &batch.id).await?;
-            if !yes && !super::may_cancel(client, &crate::selection::SomeJobs::of_id(id)).await? {
-                return Err(Failure::error("nothing was cancelled"));
-            }
+            Change::cancel().confirm(client, &Selection::of_id(id), yes).await?;
             client.print(&client.post(&format!("{BATCHES}/{id}/cancel")).await?, |batch| {
                 output::line(&summary(batch))
             })

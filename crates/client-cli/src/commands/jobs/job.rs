@@ -1,47 +1,31 @@
-//! `job`, `why` and `output`: show single jobs.
+//! `job` and `why`: show single jobs.
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use api_types::{Answer, Attempt, Job, NodeLoad, Outcome as JobOutcome, Placement, Why};
-use clap::Args;
 use text::{plain_text, text_of_bytes};
 
 use crate::commands::jobs::batch;
-use crate::commands::jobs::results::plain::{self, Streams};
-use crate::commands::jobs::results::{self, ResultFlags};
-use crate::requests::client::Client;
-use crate::requests::routes::{self, JobOrBatch};
+use crate::requests::client::{Client, MAX_ITEMS};
+use crate::requests::routes::JobOrBatch;
 use crate::results::ends::memory_flag;
-use crate::selection::{OneJob, SomeJobs};
+use crate::selection::{OneJob, Purpose, SelectionFlags, one_job};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, cell, local_time, row, safe};
 use crate::terminal::table::aligned;
 use crate::terminal::warnings;
 
-/// Jobs whose output is wanted.
-#[derive(Debug, Args)]
-pub struct OutputFlags {
-    /// Print new output until the job has ended
-    #[arg(short, long)]
-    follow: bool,
-    /// Print standard error instead of standard output
-    #[arg(long)]
-    stderr: bool,
-    /// Number of the attempt whose output to print [default: the last]
-    #[arg(long, value_name = "N")]
-    attempt: Option<u32>,
-    #[command(flatten, next_help_heading = "Results of a job or a batch")]
-    results: ResultFlags,
-    #[command(flatten, next_help_heading = None::<&str>)]
-    jobs: SomeJobs,
-}
-
 /// Runs `job ID…`.
-pub(crate) async fn show(client: &Client, jobs: &SomeJobs) -> Outcome {
+pub(crate) async fn show(client: &Client, jobs: SelectionFlags) -> Outcome {
+    let jobs = jobs.resolve(client, Purpose::Read).await?;
+    let ids = match jobs.filter() {
+        Some(filter) => filter.matching(client, MAX_ITEMS).await?.iter().map(|job| job.id).collect(),
+        None => jobs.ids(client).await?,
+    };
     let mut all = Vec::new();
-    for (index, id) in jobs.ids(client).await?.into_iter().enumerate() {
-        let found = routes::of_job_or_batch(client, id, None).await?;
+    for (index, id) in ids.into_iter().enumerate() {
+        let found = client.job_or_batch(id).await?;
         if index > 0 && !client.json {
             output::line("")?;
         }
@@ -59,7 +43,7 @@ pub(crate) async fn show(client: &Client, jobs: &SomeJobs) -> Outcome {
 
 /// Runs `why ID`.
 pub(crate) async fn why(client: &Client, job: &OneJob) -> Outcome {
-    let id = job.id(client).await?;
+    let id = one_job(client, &job.id).await?;
     let answer: Answer<Why> = client.why(id).await?;
     let mut ended = None;
     if !client.json && api_types::is_final(&answer.state) {
@@ -141,15 +125,6 @@ fn node_lines(why: &Why) -> Vec<String> {
 
 fn indented(indent: &str, rows: &[Vec<String>]) -> Vec<String> {
     aligned(rows).lines().map(|line| format!("{indent}{line}")).collect()
-}
-
-/// Runs `output ID…`.
-pub(crate) async fn output(client: &Client, flags: &OutputFlags) -> Outcome {
-    if flags.results.are_given() {
-        return results::run(client, &flags.results, &flags.jobs, flags.follow).await;
-    }
-    let streams = Streams { is_stderr: flags.stderr, follows: flags.follow, attempt: flags.attempt };
-    plain::print(client, &flags.jobs, streams).await
 }
 
 /// A job with this priority does not show it.

@@ -4,10 +4,9 @@ mod edited_inputs;
 mod pipeline;
 mod stored_exclude;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use api_types::{AcceptedBatch, Answer, Batch, Job, JobFields, text_or_base64, to_json};
+use api_types::{AcceptedBatch, Answer, Batch, JobFields, text_or_base64, to_json};
 use clap::{Arg, Args};
 use http_service::ApiRequest;
 use protocol::JobId;
@@ -16,16 +15,15 @@ use protocol::submit::{FieldChange, fields_with};
 use protocol::workdir_id;
 use serde_json::{Map, Value};
 
-use crate::commands::jobs::{self, ChangeFlags};
+use crate::commands::change::{Change, ChangeFlags};
 use crate::requests::client::{self, Client};
-use crate::requests::routes::{self, JobOrBatch};
+use crate::requests::routes::{self, BATCHES};
 use crate::results::ends;
-use crate::selection::{SomeJobs, other_users};
+use crate::selection::{Purpose, Selection};
 use crate::submission::files::read_script;
 use crate::submission::job_options::{ChangeableOptions, JobOptions, pair};
 use crate::terminal::exit::{Exit, Failure, Outcome};
-use crate::terminal::output::{self, safe};
-use crate::terminal::{notes, warnings};
+use crate::terminal::{output, warnings};
 
 /// Jobs to run again, and how.
 #[derive(Debug, Args)]
@@ -91,7 +89,7 @@ impl JobChangeFlags {
     async fn fields(
         self,
         client: &Client,
-        jobs: &SomeJobs,
+        jobs: &Selection,
         is_pipeline: bool,
     ) -> Result<Map<String, Value>, Failure> {
         let Self { command, payload, script, args, env, set_label, options } = self;
@@ -128,7 +126,7 @@ impl JobChangeFlags {
         if options.files.anywhere {
             fields.insert(workdir_id::FIELD.to_string(), Value::Null);
         }
-        // Older nodes refuse the field, and their jobs are not bound.
+        // Nodes before 0.6.0 refuse the field, and their jobs are not bound.
         if fields.contains_key(workdir_id::FIELD) && client.status().await?.level < workdir_id::LEVEL {
             fields.remove(workdir_id::FIELD);
         }
@@ -145,16 +143,15 @@ impl JobChangeFlags {
 /// Runs `retry`.
 pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
     let RetryCommand { dependents, no_dependents, selected: ChangeFlags { yes, jobs }, changes } = flags;
+    let (mut change, jobs) = (Change::retry(), jobs.resolve(client, Purpose::Change).await?);
     let mut changes = changes.fields(client, &jobs, false).await?;
-    if !yes && !other_users::may_change(client, &jobs, "retry", "failed,cancelled").await? {
-        return Err(Failure::error("nothing was retried"));
-    }
+    change.confirm(client, &jobs, yes).await?;
     edited_inputs::warn(client, &jobs, &changes).await;
     if changes.is_empty() && !dependents && !no_dependents {
-        return jobs::retry(client, &jobs).await;
+        return change.send(client, &jobs).await;
     }
     if pipeline::change_results(&changes) {
-        match selected_jobs(client, &jobs).await {
+        match pipeline::retried_jobs(client, &jobs).await {
             Ok(selected) => pipeline::prepare(client, &selected, &mut changes).await?,
             // Without the jobs it is unknown how they read a script.
             Err(failure) if changes.contains_key("payload") => return Err(failure),
@@ -162,109 +159,30 @@ pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
             Err(_) => {}
         }
     }
-    let (route, mut body) =
-        (if no_dependents { "resubmit?dependents=0" } else { "resubmit" }, Value::Object(changes));
-    let send = async |body: &Value| match jobs.are_named() {
-        true => resubmit_named(client, &jobs, route, body).await,
-        false => jobs::change_all(client, &jobs.filters, route, Some(body)).await,
-    };
-    match send(&body).await {
+    change.route = "resubmit";
+    change.query = if no_dependents { "?dependents=0" } else { "" };
+    change.body = Some(Value::Object(changes));
+    match change.send(client, &jobs).await {
         // A node of 0.3.0 refuses this field by name.
         Err(failure)
             if failure.exit == Exit::Usage && failure.message.contains(protocol::file_metadata::FIELD) =>
         {
-            crate::submission::client_fields::remove_metadata(&mut body);
-            send(&body).await
+            change.body.iter_mut().for_each(crate::submission::client_fields::remove_metadata);
+            change.send(client, &jobs).await
         }
         sent => sent,
     }
 }
 
-/// The jobs that run again. Of batches, only those of pipelines are read.
-async fn selected_jobs(client: &Client, jobs: &SomeJobs) -> Result<Vec<Job>, Failure> {
-    let mut selected = Vec::new();
-    if jobs.are_named() {
-        for id in jobs.ids(client).await? {
-            match routes::of_job_or_batch::<Batch>(client, id, None).await? {
-                JobOrBatch::Job(job) => selected.push(Job::clone(&job)),
-                JobOrBatch::Batch(run) => selected.extend(pipeline::unsuccessful(client, &run).await?),
-            }
-        }
-    } else {
-        let filters = jobs.filters.with_batch_id(client).await?.or_states("failed,cancelled");
-        let add = |job: Job| {
-            selected.push(job);
-            false
-        };
-        client.scan(&filters.path("/api/v1/jobs"), client::MAX_ITEMS, add).await?;
-    }
-    Ok(selected)
-}
-
-/// Prints the new id for each job, and the new round for each batch.
-async fn resubmit_named(client: &Client, jobs: &SomeJobs, route: &str, body: &Value) -> Outcome {
-    let (mut answers, mut followed) = (Vec::new(), BTreeMap::new());
-    for id in jobs.ids(client).await? {
-        let answer = match followed.get(&id.to_string()) {
-            // It runs again already, after one that was named before it.
-            Some(new) => JobOrBatch::Job(client.get(&format!("/api/v1/jobs/{new}")).await?),
-            None => resubmit(client, id, route, body).await?,
-        };
-        answer.print_warnings();
-        if let JobOrBatch::Job(job) = &answer {
-            followed.extend(job.dependents.clone());
-        }
-        match answer {
-            answer if client.json => answers.push(answer),
-            JobOrBatch::Job(job) => print(&job)?,
-            JobOrBatch::Batch(batch) => output::line(&ends::retried(&batch))?,
-        }
-    }
-    if client.json {
-        output::json_of(&answers, jobs.is_one())?;
-    }
-    Ok(Exit::Ok)
-}
-
-fn print(job: &Job) -> Result<(), Failure> {
-    output::line(&safe(&job.id))?;
-    // Steps of a pipeline get new inputs too.
-    let how = if job.batch.is_some() && job.labels.contains_key("step") { "" } else { " unchanged" };
-    for (old, new) in &job.dependents {
-        notes::print(&safe(&format!("{old} had failed because of it, and follows{how} as {new}")));
-    }
-    Ok(())
-}
-
-/// Runs a job again with changes, or if there is none with this id, the batch.
-async fn resubmit(
-    client: &Client,
-    id: JobId,
-    route: &str,
-    body: &Value,
-) -> Result<JobOrBatch<AcceptedBatch>, Failure> {
-    let answer = match client.write(&format!("/api/v1/jobs/{id}/{route}"), Some(body)).await {
-        Err(error) if routes::is_unknown(&error) => {
-            match client.write(&format!("/api/v1/batches/{id}/resubmit"), Some(body)).await {
-                Err(other) if routes::is_unknown(&other) => Err(error),
-                answered => answered.map(JobOrBatch::Batch),
-            }
-        }
-        answered => answered.map(JobOrBatch::Job),
-    };
-    answer.map_err(client::of_newer_route)
-}
-
-/// Runs `batch retry`. `path` is that of the batch.
+/// Runs `batch retry`.
 pub(crate) async fn of_batch(
     client: &Client,
-    path: &str,
+    id: JobId,
     changes: JobChangeFlags,
     repeats_final: bool,
 ) -> Outcome {
-    let batch: Batch = client.api.json(ApiRequest::get(path).with_patience(client::PATIENCE)).await?;
-    let id = crate::selection::lookup::parse_id(&batch.id)?;
-    let jobs = SomeJobs::of_id(id);
+    let (path, jobs) = (format!("{BATCHES}/{id}"), Selection::of_id(id));
+    let batch: Batch = client.send(ApiRequest::get(&path), None).await?;
     let mut changes = changes.fields(client, &jobs, !batch.steps.is_empty()).await?;
     edited_inputs::warn(client, &jobs, &changes).await;
     if pipeline::change_results(&changes) {

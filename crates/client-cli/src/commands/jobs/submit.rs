@@ -141,7 +141,7 @@ fn payload_of_script(path: &Path) -> Result<Map<String, Value>, Failure> {
     Ok([(field.to_string(), json!(text))].into_iter().collect())
 }
 
-/// Returns false if a node may be so old that a backslash in `outputs` is a part of the name.
+/// Returns false if a node may be from before 0.4.0, for which a backslash in `outputs` is a part of the name.
 async fn reads_escapes(client: &Client) -> bool {
     !client.status().await.is_ok_and(|status| status.level < each::ESCAPES_LEVEL)
 }

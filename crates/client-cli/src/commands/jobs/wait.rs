@@ -21,13 +21,16 @@ use crate::requests::routes::{self, JobOrBatch};
 use crate::results;
 use crate::results::ends;
 use crate::results::items::Items;
-use crate::selection::lookup::parse_id;
-use crate::selection::runs::Run;
-use crate::selection::{Filters, SelectedJob, SomeJobs, chunks};
+use crate::selection::filter::{Filter, SelectedJob};
+use crate::selection::lookup::{parse_id, warn_of_arrays};
+use crate::selection::runs::{self, Run};
+use crate::selection::{Purpose, SelectionFlags, chunks};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, safe};
 use crate::terminal::{interrupt, meter, notes};
 
+/// Most jobs that one command waits for.
+const MAX_WAITED_JOBS: usize = 1_000_000;
 /// Longest wait of one request for many jobs.
 const WAIT_SLICE: Duration = Duration::from_secs(20);
 /// Shortest time between two such requests, so that each brings many ends.
@@ -48,15 +51,15 @@ pub struct WaitFlags {
     #[arg(long, value_name = "DURATION", value_parser = crate::terminal::parse_duration)]
     timeout: Option<Duration>,
     #[command(flatten)]
-    jobs: SomeJobs,
+    jobs: SelectionFlags,
 }
 
 /// Waits for all selected jobs.
-pub(crate) async fn run(client: &Client, flags: &WaitFlags) -> Outcome {
-    let mut ends = Ends::new(client, flags.jobs.are_named());
+pub(crate) async fn run(client: &Client, flags: WaitFlags) -> Outcome {
+    let mut ends = Ends::new(client);
     match flags.timeout {
-        None => ends.wait(&flags.jobs).await?,
-        Some(timeout) => match tokio::time::timeout(timeout, ends.wait(&flags.jobs)).await {
+        None => ends.wait(flags.jobs).await?,
+        Some(timeout) => match tokio::time::timeout(timeout, ends.wait(flags.jobs)).await {
             Ok(ended) => ended?,
             Err(_) => return Err(Failure { exit: Exit::TimeOver, message: ends.not_ended }),
         },
@@ -127,10 +130,10 @@ enum Unread {
 }
 
 impl<'a> Ends<'a> {
-    fn new(client: &'a Client, are_named: bool) -> Self {
+    fn new(client: &'a Client) -> Self {
         Self {
             client,
-            are_named,
+            are_named: false,
             is_one: false,
             not_ended: "the jobs have not all ended yet".to_string(),
             places: BTreeSet::new(),
@@ -144,23 +147,23 @@ impl<'a> Ends<'a> {
         }
     }
 
-    async fn wait(&mut self, jobs: &SomeJobs) -> Result<(), Failure> {
-        let client = self.client;
-        let jobs = jobs.without_names(client).await?;
-        self.are_named = jobs.are_named();
+    async fn wait(&mut self, jobs: SelectionFlags) -> Result<(), Failure> {
+        let (client, references) = (self.client, jobs.references());
+        let jobs = jobs.resolve(client, Purpose::Read).await?;
+        self.are_named = jobs.filter().is_none();
         self.is_one = jobs.is_one();
-        let selected = if jobs.are_named() {
-            let ids = jobs.ids(client).await?;
-            jobs.warn_of_arrays(client).await;
-            interrupt::waits_for(&ids);
-            ids.into_iter().map(|id| SelectedJob { id, first: id, items: None }).collect()
-        } else {
+        let selected = if let Some(filter) = jobs.filter() {
             interrupt::waits_for_matching();
-            let jobs = jobs.pinned(client).await?;
-            if !client.json && self.wait_for_items(&jobs.filters).await? {
+            if !client.json && self.wait_for_items(filter).await? {
                 return Ok(());
             }
-            jobs.awaited(client).await?
+            filter.wait_for_items(client).await?;
+            filter.matching(client, MAX_WAITED_JOBS).await?
+        } else {
+            let ids = jobs.ids(client).await?;
+            warn_of_arrays(client, &references).await;
+            interrupt::waits_for(&ids);
+            ids.into_iter().map(|id| SelectedJob { id, first: id, items: None }).collect()
         };
         self.not_ended = match &selected[..] {
             [job] => format!("{} has not ended yet", job.id),
@@ -171,7 +174,7 @@ impl<'a> Ends<'a> {
     }
 
     /// Waits for a whole batch if that is selected, or items of its chunks by their labels. Returns false for other selections.
-    async fn wait_for_items(&mut self, filters: &Filters) -> Result<bool, Failure> {
+    async fn wait_for_items(&mut self, filters: &Filter) -> Result<bool, Failure> {
         let Some(id) = filters.batch_id().filter(|_| !filters.is_by_result()) else { return Ok(false) };
         let (of_jobs, filter) = filters.split()?;
         if !of_jobs.is_only_batch() || !(filter.is_empty() || chunks::is_chunked(self.client, id).await?) {
@@ -217,28 +220,14 @@ impl<'a> Ends<'a> {
 
     /// Decides whose ends count: the newest run of each job, in the place of the first. `selected` begins with the oldest.
     fn select(&mut self, selected: &[SelectedJob]) {
-        let (mut firsts, mut retried) = (BTreeMap::new(), BTreeMap::<JobId, Vec<usize>>::new());
-        for job in selected.iter().filter(|job| job.first != job.id) {
-            // Nodes before 0.6.0 name only the run before.
-            let first = firsts.get(&job.first).copied().unwrap_or(job.first);
-            firsts.insert(job.id, first);
-            retried.entry(first).or_default();
-        }
         let mut all = 0;
-        for (place, job) in selected.iter().enumerate() {
-            match retried.get_mut(firsts.get(&job.id).unwrap_or(&job.id)) {
-                Some(places) => places.push(place),
-                None => {
-                    self.places.insert((job.id, place));
-                    all += job.items.unwrap_or(1);
-                }
-            }
-        }
-        for places in retried.into_values() {
-            let mut runs = places.iter().rev().map(|place| selected[*place].id);
-            let Some(newest) = runs.next() else { continue };
+        for places in runs::group(0..selected.len(), |place| [selected[*place].id, selected[*place].first]) {
+            let mut ids = places.iter().rev().map(|place| selected[*place].id);
+            let Some(newest) = ids.next() else { continue };
             self.places.insert((newest, places[0]));
-            self.earlier.insert(newest, runs.map(|id| id.to_string()).collect());
+            if places.len() > 1 {
+                self.earlier.insert(newest, ids.map(|id| id.to_string()).collect());
+            }
             all += selected[places[0]].items.unwrap_or(1);
         }
         if selected.len() > 1 && !self.client.json && notes::shows_progress() {
@@ -392,7 +381,7 @@ mod tests {
         // A node of 0.6.0 names the first run, and an older one the run before.
         for first_of_third in [1, 3] {
             let jobs = [(1, 1), (2, 2), (3, 1), (4, first_of_third)];
-            let mut ends = Ends::new(&client, false);
+            let mut ends = Ends::new(&client);
             ends.select(&jobs.map(|(id, first)| SelectedJob {
                 id: JobId(id),
                 first: JobId(first),

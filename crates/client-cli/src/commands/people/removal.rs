@@ -5,7 +5,7 @@ use http_service::{ApiRequest, Role};
 use serde::Serialize;
 use text::counted;
 
-use crate::commands::jobs::{self, BATCH_JOBS};
+use crate::commands::change::{BATCH_JOBS, change_in_pages};
 use crate::commands::schedule;
 use crate::requests::client::{Client, PATIENCE, encoded};
 use crate::terminal::exit::{Exit, Failure, Outcome};
@@ -142,7 +142,7 @@ async fn end(client: &Client, name: &str) -> Result<Work, Failure> {
                 delete(client, &format!("/api/v1/schedules/{}", encoded(&schedule.name))).await?;
         }
         let path = format!("/api/v1/jobs/cancel?submitter={owner}&limit={BATCH_JOBS}");
-        ended.jobs += jobs::change_in_pages(client, &path, None, false).await?.len() as u64;
+        ended.jobs += change_in_pages(client, &path, None, false).await?.len() as u64;
         for secret in secrets_of(client, name).await?.items {
             ended.secrets +=
                 delete(client, &format!("/api/v1/secrets/{}?submitter={owner}", secret.name)).await?;

@@ -9,7 +9,8 @@ use serde_json::{Map, Value};
 
 use crate::requests::client::Client;
 use crate::results::ends;
-use crate::selection::{Filters, runs};
+use crate::selection::filter::Filter;
+use crate::selection::runs;
 use crate::submission::client_fields;
 use crate::terminal::exit::Failure;
 use crate::terminal::interrupt;
@@ -26,7 +27,7 @@ const MISSING: [&str; 4] = ["No such file", "Directory nonexistent", "not found"
 
 /// Says why jobs of a step have failed. Returns true if one could not get its inputs.
 pub(super) async fn print(client: &Client, run: JobId, step: &str, folder: &Path) -> Result<bool, Failure> {
-    let mut failed = runs::newest_jobs(client, &Filters::of_step(run, step)).await?;
+    let mut failed = runs::newest_jobs(client, &Filter::of_step(run, step)).await?;
     failed.retain(|job| job.state == "failed");
     for listed in failed.iter().take(SHOWN_FAILURES) {
         if listed.reason.as_deref() == Some("dependency") {

@@ -16,7 +16,7 @@ use crate::requests::routes;
 use crate::results;
 use crate::results::ends;
 use crate::results::target::Target;
-use crate::selection::Filters;
+use crate::selection::filter::Filter;
 use crate::selection::lookup::parse_id;
 use crate::submission::client_fields;
 use crate::submission::files::inputs::Uploads;
@@ -81,7 +81,7 @@ pub(super) async fn run(client: &Client, flags: RunFlags) -> Outcome {
     print_warnings(client, &ended).await;
     if ended.state == "succeeded" {
         for step in final_steps {
-            results::write_to(client, &Filters::of_step(id, step), &mut target).await.map_err(with_advice)?;
+            results::write_to(client, &Filter::of_step(id, step), &mut target).await.map_err(with_advice)?;
         }
         target.print_written();
         old_results::handle(&flags.file, &target.made_files(), flags.prune)?;

@@ -1,9 +1,9 @@
 //! Finds a batch.
 
-use api_types::{Batch, Job};
+use api_types::Batch;
 use protocol::JobId;
 
-use super::{JobRef, find_number, names, parse_id};
+use super::{JobRef, find_number, parse_id};
 use crate::requests::client::{self, Client, MAX_ITEMS};
 use crate::requests::routes::BATCHES;
 use crate::terminal::exit::Failure;
@@ -39,29 +39,9 @@ pub(crate) async fn resolve(client: &Client, typed: &str) -> Result<JobId, Failu
 
 /// The ids of the newest two batches that begin or end with `part`. Looks at the newest [`MAX_ITEMS`].
 pub(crate) async fn find_ids(client: &Client, part: &str) -> Result<Vec<String>, Failure> {
-    let mut matching = Vec::new();
-    let is_enough = |batch: Batch| {
-        matching.extend(Some(batch.id).filter(|id| id.starts_with(part) || id.ends_with(part)));
-        matching.len() > 1
-    };
-    client.scan(BATCHES, MAX_ITEMS, is_enough).await?;
-    Ok(matching)
-}
-
-/// Those of the ids that are batches. The command's own requests report unknown ids and failures.
-pub(crate) async fn among(client: &Client, ids: &[JobId]) -> Vec<JobId> {
-    let mut batches = Vec::new();
-    for ids in ids.chunks(QUERY_IDS) {
-        let texts: Vec<String> = ids.iter().map(JobId::to_string).collect();
-        let Ok(jobs) = names::with_ids(client, &texts.join(",")).await else { break };
-        for (id, text) in ids.iter().zip(&texts) {
-            let is_job = jobs.iter().any(|job| job.id == *text);
-            if !is_job && client.batch(id).await.is_ok() {
-                batches.push(*id);
-            }
-        }
-    }
-    batches
+    let is_match = |batch: &Batch| batch.id.starts_with(part) || batch.id.ends_with(part);
+    let batches = client.list(BATCHES, MAX_ITEMS).find(2, is_match).await?;
+    Ok(batches.into_iter().map(|batch| batch.id).collect())
 }
 
 /// The id of the newest batch with this name, among the newest [`MAX_ITEMS`].
@@ -102,13 +82,9 @@ pub(super) async fn newest_ids(
     name: Option<&str>,
     most: usize,
 ) -> Result<Vec<String>, Failure> {
-    let mut ids = Vec::new();
-    let is_enough = |batch: Batch| {
-        ids.extend(name.is_none_or(|name| batch.name == name).then_some(batch.id));
-        ids.len() >= most
-    };
-    client.scan(BATCHES, if name.is_some() { MAX_ITEMS } else { most }, is_enough).await?;
-    Ok(ids)
+    let mut list = client.list::<Batch>(BATCHES, if name.is_some() { MAX_ITEMS } else { most });
+    let batches = list.find(most, |batch| name.is_none_or(|name| batch.name == name)).await?;
+    Ok(batches.into_iter().map(|batch| batch.id).collect())
 }
 
 /// The id of the first job of a batch, which follows its own. The batch belongs to the owner of that job.
@@ -123,11 +99,5 @@ async fn newest_of_submitter(
 ) -> Result<Option<String>, Failure> {
     let ids = batches.iter().map(|batch| first_job(batch)).collect::<Result<Vec<_>, Failure>>()?.join(",");
     let path = client::with_query("/api/v1/jobs", [("id", Some(&*ids)), ("submitter", Some(submitter))]);
-    let mut found = None;
-    let take = |job: Job| {
-        found = job.batch;
-        true
-    };
-    client.scan(&path, 1, take).await?;
-    Ok(found)
+    Ok(client.first_job(&path).await?.and_then(|job| job.batch))
 }

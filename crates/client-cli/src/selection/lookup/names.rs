@@ -17,9 +17,10 @@ use http_service::ApiError;
 use protocol::schedule::LABEL;
 use protocol::{JobId, WarningCode};
 
-use super::{JobRef, Person, batch, find_number, parse_id, short_name};
+use super::{JobRef, Person, batch, find_number, latest, parse_id, short_name};
 use crate::requests::client::{Client, MAX_ITEMS, encoded, with_query};
 use crate::requests::routes::{JOBS, SCHEDULES};
+use crate::selection::Purpose;
 use crate::terminal::exit::Failure;
 use crate::terminal::output::{quoted, safe};
 use crate::terminal::{notes, warnings};
@@ -42,21 +43,23 @@ impl FromStr for Word {
     }
 }
 
-/// What a command that reads jobs takes a word for.
+/// What a word means.
 pub(crate) enum Meaning {
-    /// An id, a number or `latest`.
-    Reference(Word),
+    /// The caller's newest job.
+    Latest(Box<Job>),
+    /// That of a job or a batch.
+    Id(JobId),
     Name(Named),
 }
 
 /// What has a name.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Named {
     Batch(JobId),
     /// The jobs of this batch that have the name.
     InBatch(JobId),
-    /// The oldest first.
-    Jobs(Vec<JobId>),
+    /// The newest first.
+    Jobs(Vec<Job>),
     Schedule {
         /// With the owner before it, if the role `own` has made it.
         name: String,
@@ -67,10 +70,6 @@ pub(crate) enum Named {
 }
 
 impl Word {
-    pub(crate) fn of_id(id: JobId) -> Self {
-        Self(id.to_string())
-    }
-
     pub(crate) fn text(&self) -> &str {
         &self.0
     }
@@ -80,43 +79,38 @@ impl Word {
         self.0.parse().map_err(|why| Failure::usage(safe(&format!("{} {why}", quoted(&self.0)))))
     }
 
-    /// For a command that changes jobs, and so takes no name. Its refusal says what selects the jobs of that name.
-    pub(crate) async fn resolve(&self, client: &Client) -> Result<JobId, Failure> {
-        let failure = match self.by_reference(client).await {
-            Ok(id) => return Ok(id),
-            Err(failure) => failure,
-        };
-        if !self.may_be_name(client).await {
-            return Err(failure);
-        }
-        match find(client, &self.0).await {
-            Ok(found) if !found.choices.is_empty() => {
-                let choices = found.listed(&self.0);
-                let message =
-                    format!("{} is a name, and this command takes ids or filters:{choices}", safe(&self.0));
-                Err(Failure { message, ..failure })
-            }
-            _ => Err(failure),
-        }
+    pub(crate) fn is_never_name(&self) -> bool {
+        matches!(self.reference(), Ok(JobRef::Latest | JobRef::Number(_)))
     }
 
-    /// For a command that reads jobs.
-    pub(crate) async fn meaning(&self, client: &Client) -> Result<Meaning, Failure> {
-        if matches!(self.reference(), Ok(JobRef::Latest | JobRef::Number(_))) {
-            return Ok(Meaning::Reference(self.clone()));
-        }
-        let failure = match self.by_reference(client).await {
-            Ok(id) => {
-                self.warn_of_hidden_name(client, id).await;
-                return Ok(Meaning::Reference(Self::of_id(id)));
-            }
-            Err(failure) => failure,
+    pub(crate) async fn meaning(&self, client: &Client, purpose: Purpose) -> Result<Meaning, Failure> {
+        let resolved = match self.reference() {
+            Ok(JobRef::Latest) => return Ok(Meaning::Latest(Box::new(latest(client).await?))),
+            Ok(reference) => reference.resolve(client).await,
+            Err(failure) => Err(failure),
         };
-        if !self.may_be_name(client).await {
-            return Err(failure);
-        }
-        let mut found = find(client, &self.0).await?;
+        let failure = match resolved {
+            Ok(id) => {
+                if purpose != Purpose::Change && !self.is_never_name() {
+                    self.warn_of_hidden_name(client, id).await;
+                }
+                return Ok(Meaning::Id(id));
+            }
+            Err(failure) if self.may_be_name(client).await => failure,
+            Err(failure) => return Err(failure),
+        };
         let name = safe(&self.0);
+        let mut found = match find(client, &self.0).await {
+            Ok(found) if purpose == Purpose::Change && !found.choices.is_empty() => {
+                let message = format!(
+                    "{name} is a name, and this command takes ids or filters:{}",
+                    found.listed(&self.0)
+                );
+                return Err(Failure { message, ..failure });
+            }
+            _ if purpose == Purpose::Change => return Err(failure),
+            found => found?,
+        };
         if found.choices.len() > 1 {
             return Err(Failure::usage(format!("{name} is ambiguous; choose one:{}", found.listed(&self.0))));
         }
@@ -133,24 +127,19 @@ impl Word {
             let text = format!("no job of yours has the name {name}, so it means those of {others}");
             warnings::warn(WarningCode::OtherUsers, text);
         }
-        if let Named::Jobs(ids) = &named
-            && ids.len() > 1
+        if let Named::Jobs(jobs) = &named
+            && jobs.len() > 1
         {
-            notes::print(&format!("{} jobs have the name {name}", ids.len()));
+            notes::print(&format!("{} jobs have the name {name}", jobs.len()));
         }
         Ok(Meaning::Name(named))
     }
 
-    async fn by_reference(&self, client: &Client) -> Result<JobId, Failure> {
-        self.reference()?.resolve(client).await
-    }
-
     /// The number of a job goes before a name, also if it is typed without `%`.
     async fn may_be_name(&self, client: &Client) -> bool {
-        match (self.reference(), self.0.parse()) {
-            (Ok(JobRef::Latest | JobRef::Number(_)), _) => false,
-            (_, Ok(number)) if !self.0.starts_with('0') => find_number(client, number).await.is_err(),
-            _ => true,
+        match self.0.parse() {
+            Ok(number) if !self.0.starts_with('0') => find_number(client, number).await.is_err(),
+            _ => !self.is_never_name(),
         }
     }
 
@@ -184,9 +173,9 @@ impl Found {
             let line = match choice {
                 Named::Batch(id) => format!("the newest batch: --batch {id}"),
                 Named::InBatch(id) => format!("jobs within a batch: --batch {id} --name {word}"),
-                Named::Jobs(ids) => match &ids[..] {
-                    [id] => format!("a job: {id}; all jobs with the name: --name {word}"),
-                    _ => format!("{} jobs; all with the name: --name {word}", ids.len()),
+                Named::Jobs(jobs) => match &jobs[..] {
+                    [job] => format!("a job: {}; all jobs with the name: --name {word}", job.id),
+                    _ => format!("{} jobs; all with the name: --name {word}", jobs.len()),
                 },
                 Named::Schedule { name, newest, .. } => {
                     let label = quoted(&format!("{LABEL}={name}"));
@@ -205,16 +194,13 @@ async fn find(client: &Client, name: &str) -> Result<Found, Failure> {
     let batches = batch::newest_ids(client, Some(name), MAX_ITEMS).await?;
     let first_jobs = first_jobs(client, &batches).await?;
     let schedule = schedule_named(client, name).await?;
-    let mut jobs = Vec::new();
-    let add = |job: Job| {
+    let is_other = |job: &Job| {
         let is_of_batch = job.batch.as_ref().is_some_and(|batch| batches.contains(batch));
         let is_of_schedule = schedule.is_some() && job.labels.get(LABEL).is_some_and(|label| label == name);
-        if !is_of_batch && !is_of_schedule {
-            jobs.push(job);
-        }
-        false
+        !is_of_batch && !is_of_schedule
     };
-    let is_cut = !client.scan(&with_label("name", name), MAX_ITEMS, add).await?;
+    let mut list = client.list(&with_query(JOBS, [("label", Some(&*format!("name={name}")))]), MAX_ITEMS);
+    let jobs = list.find(usize::MAX, is_other).await?;
     let of_schedule = match &schedule {
         Some(schedule) => newest_of_schedule(client, schedule).await?,
         None => None,
@@ -227,7 +213,7 @@ async fn find(client: &Client, name: &str) -> Result<Found, Failure> {
         found.choices = choices(first_jobs.first(), jobs.iter().collect())?;
         found.others = first_jobs.iter().take(1).chain(&jobs).map(owner).collect();
     }
-    if is_cut && matches!(found.choices[..], [Named::Jobs(_)]) {
+    if list.has_more && matches!(found.choices[..], [Named::Jobs(_)]) {
         let word = safe(&quoted(name));
         return Err(Failure::usage(format!("more than {MAX_ITEMS} jobs have that name: use --name {word}")));
     }
@@ -258,12 +244,10 @@ fn choices(first_job: Option<&Job>, jobs: Vec<&Job>) -> Result<Vec<Named>, Failu
         choices.push(Named::InBatch(parse_id(id)?));
     }
     let retried: BTreeSet<&String> = jobs.iter().filter_map(|job| job.retry_of.as_ref()).collect();
-    let mut ids = Vec::new();
-    for job in jobs.iter().rev().filter(|job| job.batch.is_none() && !retried.contains(&job.id)) {
-        ids.push(parse_id(&job.id)?);
-    }
-    if !ids.is_empty() {
-        choices.push(Named::Jobs(ids));
+    let is_single = |job: &&Job| job.batch.is_none() && !retried.contains(&job.id);
+    let singles: Vec<Job> = jobs.iter().copied().filter(is_single).cloned().collect();
+    if !singles.is_empty() {
+        choices.push(Named::Jobs(singles));
     }
     Ok(choices)
 }
@@ -323,18 +307,8 @@ async fn newest_of_schedule(client: &Client, schedule: &Schedule) -> Result<Opti
 }
 
 /// The jobs with these ids, which commas separate. The newest is first.
-pub(super) async fn with_ids(client: &Client, ids: &str) -> Result<Vec<Job>, Failure> {
-    let mut jobs = Vec::new();
-    let add = |job: Job| {
-        jobs.push(job);
-        false
-    };
-    client.scan(&with_query(JOBS, [("id", Some(ids))]), MAX_ITEMS, add).await?;
-    Ok(jobs)
-}
-
-fn with_label(label: &str, value: &str) -> String {
-    with_query(JOBS, [("label", Some(format!("{label}={value}").as_str()))])
+async fn with_ids(client: &Client, ids: &str) -> Result<Vec<Job>, Failure> {
+    Ok(client.list(&with_query(JOBS, [("id", Some(ids))]), MAX_ITEMS).rest().await?)
 }
 
 fn owner(job: &Job) -> String {
@@ -342,13 +316,8 @@ fn owner(job: &Job) -> String {
     known.map_or_else(|| "somebody without a name".to_string(), String::clone)
 }
 
-/// Warns if the single jobs of a name, oldest first, include one that did not succeed and was followed by another.
-pub(crate) async fn warn_of_reuse(client: &Client, name: &Word, ids: &[JobId]) {
-    if ids.len() < 2 {
-        return;
-    }
-    let recent: Vec<String> = ids.iter().rev().take(batch::QUERY_IDS).map(JobId::to_string).collect();
-    let jobs = with_ids(client, &recent.join(",")).await.unwrap_or_default();
+/// Warns if the single jobs of a name, newest first, include one that did not succeed and was followed by another.
+pub(crate) fn warn_of_reuse(name: &Word, jobs: &[Job]) {
     let Some((newest, older)) = jobs.split_first() else { return };
     // Jobs that were open at the same time belong together, and so does the retry of one of them.
     let Some(successor) = jobs.iter().find(|job| job.retry_of.is_none()) else { return };
@@ -359,7 +328,7 @@ pub(crate) async fn warn_of_reuse(client: &Client, name: &Word, ids: &[JobId]) {
         let text = format!(
             "{} means all {} jobs with that name, including the earlier {}, which did not succeed; the newest is {}",
             quoted(&name.0),
-            ids.len(),
+            jobs.len(),
             short_name(old),
             short_name(newest)
         );
@@ -404,7 +373,10 @@ mod tests {
     #[test]
     fn a_name_means_all_single_jobs_as_their_newest_runs() {
         let jobs = [job(4, None, Some(3)), job(3, None, Some(1)), job(2, None, None), job(1, None, None)];
-        assert_eq!(choices(None, jobs.iter().collect()).unwrap(), [Named::Jobs(vec![JobId(2), JobId(4)])]);
+        assert_eq!(
+            choices(None, jobs.iter().collect()).unwrap(),
+            [Named::Jobs(vec![jobs[0].clone(), jobs[2].clone()])]
+        );
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub(super) async fn expand(client: &Client, query: &str) -> Result<String, Failu
                 }
             } else if let Some(Ok(job)) = part.map(str::parse::<JobRef>) {
                 // If no job has it, it is a word like any other.
-                id = job.resolve_job(client).await.ok();
+                id = job.resolve(client).await.ok();
             }
             words.push(id.map_or_else(|| word.to_string(), |id| id.to_string()));
         }

@@ -3,18 +3,17 @@
 use std::fs::{self, File};
 use std::path::Path;
 
-use api_types::{Batch, InputFile, Job, JobFields};
+use api_types::{InputFile, JobFields};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use file_store::archive::{self, EntryKind};
 use file_store::{Hasher, metadata, sum_of};
 use protocol::stored_file::{TOP_FOLDER, is_within};
-use protocol::{FileSum, WarningCode};
+use protocol::{FileSum, JobState, WarningCode};
 use serde_json::{Map, Value};
 
 use crate::requests::client::Client;
-use crate::requests::routes::{self, JobOrBatch};
-use crate::selection::{Filters, SomeJobs};
+use crate::selection::Selection;
 use crate::terminal::output::quoted;
 use crate::terminal::warnings;
 
@@ -22,13 +21,19 @@ use crate::terminal::warnings;
 const COMPARED_JOBS: usize = 10;
 
 /// Errors are left to the retry itself.
-pub(super) async fn warn(client: &Client, jobs: &SomeJobs, changes: &Map<String, Value>) {
+pub(super) async fn warn(client: &Client, jobs: &Selection, changes: &Map<String, Value>) {
     if changes.get("workdir").is_some_and(Value::is_string) {
         return;
     }
     let new: Vec<&String> =
         changes.get("files").and_then(Value::as_object).into_iter().flat_map(Map::keys).collect();
-    for job in examples(client, jobs).await.unwrap_or_default() {
+    let mut examples = Vec::new();
+    for part in jobs.parts.iter().take(COMPARED_JOBS) {
+        let Ok(()) = part.visit(client, &JobState::UNSUCCESSFUL, 1, |job| examples.push(job)).await else {
+            return;
+        };
+    }
+    for job in examples {
         let Ok(mut fields) = client.fields::<JobFields>(&job.id).await else {
             return;
         };
@@ -42,29 +47,6 @@ pub(super) async fn warn(client: &Client, jobs: &SomeJobs, changes: &Map<String,
             return warnings::warn(WarningCode::OldInput, text);
         }
     }
-}
-
-async fn examples(client: &Client, jobs: &SomeJobs) -> Option<Vec<Job>> {
-    let mut found = Vec::new();
-    let mut filters = Vec::new();
-    if jobs.are_named() {
-        for id in jobs.ids(client).await.ok()?.into_iter().take(COMPARED_JOBS) {
-            match routes::of_job_or_batch::<Batch>(client, id, None).await.ok()? {
-                JobOrBatch::Job(job) => found.push(Job::clone(&job)),
-                JobOrBatch::Batch(_) => filters.push(Filters::of_batch(id)),
-            }
-        }
-    } else {
-        filters.push(jobs.filters.with_batch_id(client).await.ok()?);
-    }
-    for filter in filters {
-        let take = |job: Job| {
-            found.push(job);
-            true
-        };
-        client.scan(&filter.or_states("failed,cancelled").path("/api/v1/jobs"), 1, take).await.ok()?;
-    }
-    Some(found)
 }
 
 /// The first input that has changed in `here` since the submission. The top folder is left out, because results and logs change it too.

@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::{Batch, Job};
 use each::StepShell;
-use protocol::WarningCode;
-use protocol::item;
 use protocol::stored_file::overlap;
+use protocol::{JobState, WarningCode, item};
 use serde_json::Value;
 use text::counted;
 
 use crate::pipeline::step::Fields;
-use crate::requests::client::Client;
-use crate::requests::routes;
+use crate::requests::client::{Client, MAX_ITEMS};
+use crate::requests::routes::{self, JOBS, JobOrBatch};
+use crate::selection::filter::Filter;
 use crate::selection::lookup::parse_id;
-use crate::selection::{Filters, runs};
+use crate::selection::{Part, Selection, runs};
 use crate::terminal::exit::Failure;
 use crate::terminal::output::safe;
 use crate::terminal::warnings;
@@ -30,12 +30,29 @@ fn changes_work(changes: &Fields) -> bool {
     WORK.iter().any(|field| changes.contains_key(*field))
 }
 
+/// The jobs that run again. Of batches, only those of pipelines are read.
+pub(super) async fn retried_jobs(client: &Client, selection: &Selection) -> Result<Vec<Job>, Failure> {
+    let mut jobs = Vec::new();
+    for part in &selection.parts {
+        match part {
+            Part::Filter(_) => {
+                part.visit(client, &JobState::UNSUCCESSFUL, MAX_ITEMS, |job| jobs.push(job)).await?
+            }
+            Part::Id(id) => match client.job_or_batch(*id).await? {
+                JobOrBatch::Job(job) => jobs.push(job.value),
+                JobOrBatch::Batch(run) => jobs.extend(unsuccessful(client, &run).await?),
+            },
+        }
+    }
+    Ok(jobs)
+}
+
 /// The jobs that a retry of this batch repeats, if it is the run of a pipeline.
 pub(crate) async fn unsuccessful(client: &Client, run: &Batch) -> Result<Vec<Job>, Failure> {
     if run.steps.is_empty() {
         return Ok(Vec::new());
     }
-    let mut jobs = runs::newest_jobs(client, &Filters::of_batch(parse_id(&run.id)?)).await?;
+    let mut jobs = runs::newest_jobs(client, &Filter::of_batch(parse_id(&run.id)?)).await?;
     jobs.retain(|job| job.state != "succeeded");
     Ok(jobs)
 }
@@ -150,13 +167,8 @@ async fn warn(client: &Client, run: &Batch, retried: &[Job], changes: &Fields) -
 
 /// The inputs of the newest job of a step.
 async fn inputs_of(client: &Client, run: &Batch, step: &str) -> Result<Vec<String>, Failure> {
-    let (path, mut newest) = (Filters::of_step(parse_id(&run.id)?, step).path("/api/v1/jobs"), None);
-    let take = |job: Job| {
-        newest = Some(job.id);
-        true
-    };
-    client.scan(&path, 1, take).await?;
-    let Some(id) = newest else { return Ok(Vec::new()) };
+    let path = Filter::of_step(parse_id(&run.id)?, step).path(JOBS);
+    let Some(Job { id, .. }) = client.first_job(&path).await? else { return Ok(Vec::new()) };
     let job: Fields = client.fields(id).await?;
     // Its item says nothing about the other jobs of the step.
     let item = job.get("labels").and_then(|labels| labels[item::LABEL].as_str()).map(item::file_of);

@@ -2,22 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::{Batch, Job};
-use protocol::WarningCode;
+use api_types::Job;
 use protocol::level::EXCLUDE_LEVEL;
 use protocol::stored_file::overlap;
+use protocol::{JobState, WarningCode};
 use serde_json::Value;
 
 use crate::requests::client::Client;
-use crate::requests::routes::{self, JobOrBatch};
+use crate::selection::filter::Filter;
 use crate::selection::lookup::parse_id;
-use crate::selection::{Filters, SomeJobs};
+use crate::selection::{Part, Selection};
 use crate::submission::files::{FileFlags, exclude};
 use crate::terminal::exit::Failure;
 use crate::terminal::warnings;
-
-/// A job that is still open may fail while the folder is sent, and then be retried too.
-const STATES: &str = "scheduled,blocked,queued,running,failed,cancelled";
 
 /// Whether the cluster stores patterns.
 pub(super) async fn is_known(client: &Client) -> Result<bool, Failure> {
@@ -27,22 +24,21 @@ pub(super) async fn is_known(client: &Client) -> Result<bool, Failure> {
 /// The patterns of all jobs that the retry may reach, followed by the new ones.
 pub(super) async fn combined(
     client: &Client,
-    jobs: &SomeJobs,
+    jobs: &Selection,
     new: &FileFlags,
 ) -> Result<Vec<String>, Failure> {
+    // A job that is still open may fail while the folder is sent, and then be retried too.
+    let states = [&JobState::OPEN[..], &JobState::UNSUCCESSFUL].concat();
     let mut found = Found::default();
-    if jobs.are_named() {
-        for id in jobs.ids(client).await? {
-            match routes::of_job_or_batch::<Batch>(client, id, None).await? {
-                JobOrBatch::Job(job) => found.add(Job::clone(&job)),
-                JobOrBatch::Batch(_) => drop(found.batches.insert(id.to_string())),
-            }
-        }
-    } else {
-        found.add_matching(client, jobs.filters.with_batch_id(client).await?).await?;
+    for part in &jobs.parts {
+        part.visit(client, &states, usize::MAX, |job| found.add(job)).await?;
     }
     for id in found.batches.clone() {
-        found.add_matching(client, Filters::of_batch(parse_id(&id)?)).await?;
+        let id = parse_id(&id)?;
+        if !jobs.parts.contains(&Part::Id(id)) {
+            let batch = Part::Filter(Box::new(Filter::of_batch(id)));
+            batch.visit(client, &states, usize::MAX, |job| found.add(job)).await?;
+        }
     }
     let inputs = new.input_names()?;
     for ((_, patterns), id) in std::mem::take(&mut found.steps) {
@@ -77,14 +73,5 @@ impl Found {
         } else {
             self.lists.insert(job.exclude);
         }
-    }
-
-    async fn add_matching(&mut self, client: &Client, filters: Filters) -> Result<(), Failure> {
-        let add = |job: Job| {
-            self.add(job);
-            false
-        };
-        client.scan(&filters.or_states(STATES).path("/api/v1/jobs"), usize::MAX, add).await?;
-        Ok(())
     }
 }

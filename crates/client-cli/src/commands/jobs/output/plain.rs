@@ -4,16 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api_types::{Item, ItemOutput, Job, WarningCounts};
-use protocol::WarningCode;
+use protocol::{JobId, WarningCode};
 use text::counted;
 
 use crate::requests::client::Client;
 use crate::results::ends::{self, print_failure};
-use crate::results::items::Items;
+use crate::results::items::{Items, Retries};
 use crate::results::{follow, no_match};
+use crate::selection::filter::Filter;
 use crate::selection::lookup::parse_id;
-use crate::selection::runs::{Run, all_jobs, merge_retries};
-use crate::selection::{SomeJobs, chunks};
+use crate::selection::runs::Run;
+use crate::selection::{Part, Selection, chunks};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::{output, warnings};
 
@@ -22,31 +23,48 @@ const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What is printed of each job.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Streams {
-    pub(crate) is_stderr: bool,
-    pub(crate) follows: bool,
-    pub(crate) attempt: Option<u32>,
+pub(super) struct Streams {
+    pub(super) is_stderr: bool,
+    pub(super) follows: bool,
+    pub(super) attempt: Option<u32>,
 }
 
 /// Prints the output of the selected jobs. With `follows`, also of those that the run of a pipeline gets meanwhile.
-pub(crate) async fn print(client: &Client, selection: &SomeJobs, streams: Streams) -> Outcome {
-    for part in selection.parts(client).await? {
-        for part in part.split_at_batches(client).await {
-            print_part(client, &part, streams).await?;
-        }
+pub(super) async fn print(client: &Client, selection: &Selection, streams: Streams) -> Outcome {
+    let mut printer = Printer { client, streams, are_named: true, printed: Printed::default() };
+    for part in &selection.parts {
+        let filter = match part {
+            Part::Filter(filter) => Filter::clone(filter),
+            Part::Id(id) => match chunks::listed(client, *id).await? {
+                None if is_batch(client, *id).await => Filter::of_batch(*id),
+                listed => {
+                    printer
+                        .named(listed.unwrap_or_else(|| Job { id: id.to_string(), ..Job::default() }))
+                        .await?;
+                    continue;
+                }
+            },
+        };
+        printer.printed.finish(false);
+        print_matching(client, &filter, streams).await?;
     }
+    printer.printed.finish(false);
     Ok(Exit::Ok)
 }
 
-async fn print_part(client: &Client, selection: &SomeJobs, streams: Streams) -> Result<(), Failure> {
-    let jobs = selection.pinned(client).await?;
-    let mut printer = Printer { client, streams, are_named: jobs.are_named(), printed: Printed::default() };
+/// Jobs outlast the record of their batch. The request for the output reports unknown ids and failures.
+async fn is_batch(client: &Client, id: JobId) -> bool {
+    client.batch(id).await.is_ok() || Filter::of_batch(id).has_job(client).await.unwrap_or(false)
+}
+
+async fn print_matching(client: &Client, filter: &Filter, streams: Streams) -> Result<(), Failure> {
+    let mut printer = Printer { client, streams, are_named: false, printed: Printed::default() };
     let mut seen = BTreeSet::new();
     // The output of a job of its own is read from that job, so pages have none until a chunk comes.
-    let mut output = if jobs.filters.batch_id().is_some() { ItemOutput::None } else { ItemOutput::Whole };
+    let mut output = if filter.batch_id().is_some() { ItemOutput::None } else { ItemOutput::Whole };
     'listing: loop {
-        let size = if streams.follows { jobs.filters.pipeline_size(client).await? } else { None };
-        let mut items = selected(client, &jobs).await?;
+        let size = if streams.follows { filter.pipeline_size(client).await? } else { None };
+        let mut items = Items::matching(client, filter, Retries::MergedInBatches).await?;
         (items.output, items.follow) = (output, streams.follows);
         if items.look_ahead(1).await? == 0 && seen.is_empty() {
             return Err(no_match());
@@ -57,50 +75,18 @@ async fn print_part(client: &Client, selection: &SomeJobs, streams: Streams) -> 
                 continue 'listing;
             } else if item.in_chunk {
                 printer.item_of_chunk(item)?;
-            } else if seen.insert(item.job.id.clone()) || jobs.are_named() {
+            } else if seen.insert(item.job.id.clone()) {
                 printer.job(&item.job).await?;
-                if size.is_some() && jobs.filters.pipeline_size(client).await? != size {
+                if size.is_some() && filter.pipeline_size(client).await? != size {
                     continue 'listing;
                 }
             }
         }
         break;
     }
-    for (chunk, items) in &printer.printed.open_chunks {
-        let text = format!("no output yet of {} of chunk {chunk}; --follow waits", counted(*items, "item"));
-        warnings::warn(WarningCode::ResultMissing, text);
-    }
-    let looks_at_failures =
-        streams.is_stderr || streams.attempt.is_some() || selection.filters.is_by_result();
-    if !streams.follows && !looks_at_failures && !selection.are_named() {
-        printer.printed.warn_of_gaps();
-    }
-    warnings::print(&printer.printed.warnings.finish());
+    let looks_at_failures = streams.is_stderr || streams.attempt.is_some() || filter.is_by_result();
+    printer.printed.finish(!streams.follows && !looks_at_failures);
     Ok(())
-}
-
-/// The items in the given order, or for filters the oldest first. In a batch, a retry takes the place of its first run.
-async fn selected<'a>(client: &'a Client, jobs: &SomeJobs) -> Result<Items<'a>, Failure> {
-    if let Some(items) = Items::in_batch(client, &jobs.filters).await? {
-        return Ok(items);
-    }
-    let alone = |job: Job| Run { job, earlier: Vec::new() };
-    let mut runs = Vec::new();
-    if jobs.are_named() {
-        for id in jobs.job_ids(client).await? {
-            let chunk = chunks::find(client, id).await?;
-            runs.push(alone(chunk.unwrap_or_else(|| Job { id: id.to_string(), ..Job::default() })));
-        }
-    } else {
-        let found = all_jobs(client, &jobs.filters).await?;
-        if found.iter().any(|job| job.batch.is_some() && job.retry_of.is_some()) {
-            runs = merge_retries(client, found).await?;
-        } else {
-            runs.extend(found.into_iter().rev().map(alone));
-        }
-        jobs.filters.check_chunks(client, &runs).await?;
-    }
-    Ok(Items::of_runs(client, runs))
 }
 
 /// The warnings of the printed jobs and items, and the counts of those that belong to a batch.
@@ -125,6 +111,20 @@ impl Printed {
         } else if !job.has_succeeded() {
             self.unsuccessful += 1;
         }
+    }
+
+    /// Prints the warnings, and begins anew.
+    fn finish(&mut self, warns_of_gaps: bool) {
+        let printed = std::mem::take(self);
+        for (chunk, items) in &printed.open_chunks {
+            let text =
+                format!("no output yet of {} of chunk {chunk}; --follow waits", counted(*items, "item"));
+            warnings::warn(WarningCode::ResultMissing, text);
+        }
+        if warns_of_gaps {
+            printed.warn_of_gaps();
+        }
+        warnings::print(&printed.warnings.finish());
     }
 
     /// Nothing in the joined output shows that a part of it is missing.
@@ -154,6 +154,18 @@ struct Printer<'a> {
 }
 
 impl Printer<'_> {
+    async fn named(&mut self, job: Job) -> Result<(), Failure> {
+        if job.chunk_size().is_none() {
+            return self.job(&job).await;
+        }
+        let mut items = Items::of_runs(self.client, vec![Run { job, earlier: Vec::new() }]);
+        (items.output, items.follow) = (ItemOutput::Whole, self.streams.follows);
+        while let Some(item) = items.next().await? {
+            self.item_of_chunk(item)?;
+        }
+        Ok(())
+    }
+
     async fn job(&mut self, listed: &Job) -> Result<(), Failure> {
         let Streams { is_stderr, follows, attempt } = self.streams;
         let job = parse_id(&listed.id)?;

@@ -1,7 +1,7 @@
-//! `output`: the results of many jobs together, in the order of their submission.
+//! `output`: the results of jobs, in the order of their submission.
 
 mod folder;
-pub(crate) mod plain;
+mod plain;
 mod table;
 mod values;
 
@@ -12,13 +12,30 @@ use clap::Args;
 
 use crate::requests::client::Client;
 use crate::results::items::Items;
-use crate::selection::SomeJobs;
-use crate::selection::runs::newest_runs;
+use crate::selection::{Purpose, SelectionFlags};
 use crate::terminal::exit::{Failure, Outcome};
+
+/// Jobs whose output is wanted.
+#[derive(Debug, Args)]
+pub struct OutputFlags {
+    /// Print new output until the job has ended
+    #[arg(short, long)]
+    follow: bool,
+    /// Print standard error instead of standard output
+    #[arg(long)]
+    stderr: bool,
+    /// Number of the attempt whose output to print [default: the last]
+    #[arg(long, value_name = "N")]
+    attempt: Option<u32>,
+    #[command(flatten, next_help_heading = "Results of a job or a batch")]
+    results: ResultFlags,
+    #[command(flatten, next_help_heading = None::<&str>)]
+    jobs: SelectionFlags,
+}
 
 /// In which form results are wanted.
 #[derive(Debug, Args)]
-pub(crate) struct ResultFlags {
+struct ResultFlags {
     /// Print a table: for each job its parameters, output and state
     #[arg(long, conflicts_with_all = ["stderr", "attempt", "files"])]
     csv: bool,
@@ -46,40 +63,21 @@ fn separator(text: &str) -> Result<char, String> {
     }
 }
 
-impl ResultFlags {
-    /// Returns true if another form than the plain output is wanted.
-    pub(crate) fn are_given(&self) -> bool {
-        self.csv || self.files.is_some()
+/// Prints or writes the results.
+pub(crate) async fn run(client: &Client, flags: OutputFlags) -> Outcome {
+    let OutputFlags { follow, stderr, attempt, results: flags, jobs } = flags;
+    if !flags.csv && flags.files.is_none() {
+        let streams = plain::Streams { is_stderr: stderr, follows: follow, attempt };
+        return plain::print(client, &jobs.resolve(client, Purpose::Print).await?, streams).await;
     }
-}
-
-/// Prints or writes the results. With `follow`, waits for jobs that have not ended.
-pub(crate) async fn run(client: &Client, flags: &ResultFlags, jobs: &SomeJobs, follow: bool) -> Outcome {
     if flags.csv && client.json {
         return Err(Failure::usage("--csv and --json are two forms of the output: choose one"));
     }
-    let mut items = selected(client, &jobs.without_names(client).await?, follow).await?;
+    let mut items = Items::of(client, &jobs.resolve(client, Purpose::Read).await?, follow).await?;
     (items.output, items.follow) = (ItemOutput::Whole, follow);
     items.values = flags.values.as_deref().map(ValueSource::named);
     match &flags.files {
-        Some(folder) => folder::write(client, items, folder, flags).await,
+        Some(folder) => folder::write(client, items, folder, &flags).await,
         None => table::print(client, items, flags.separator.unwrap_or(',')).await,
     }
-}
-
-/// The selected items. A batch stands for all its items.
-async fn selected<'a>(client: &'a Client, jobs: &SomeJobs, follow: bool) -> Result<Items<'a>, Failure> {
-    if jobs.are_named() {
-        return Items::named(client, jobs, follow).await;
-    }
-    let filters = jobs.filters.with_batch_id(client).await?;
-    if follow {
-        filters.wait_for_items(client).await?;
-    }
-    if let Some(items) = Items::in_batch(client, &filters).await? {
-        return Ok(items);
-    }
-    let runs = newest_runs(client, &filters).await?;
-    filters.check_chunks(client, &runs).await?;
-    Ok(Items::of_runs(client, runs))
 }

@@ -1,0 +1,304 @@
+//! The one way in which commands change jobs: ask, send, print. `cancel`, `hold`, `release`, `priority` and `requeue` do no more.
+
+use std::collections::BTreeMap;
+
+use api_types::{AcceptedBatch, Answer, Batch, ChangedJobs, Dependencies, Job, PriorityFields, to_json};
+use clap::Args;
+use http_service::{ApiError, ApiRequest};
+use protocol::{JobId, JobState};
+use serde_json::{Value, json};
+
+use crate::requests::client::{self, Client, MAX_ITEMS, with_query};
+use crate::requests::routes::{BATCHES, JOBS, is_unknown, without_id};
+use crate::results::ends;
+use crate::selection::filter::Filter;
+use crate::selection::lookup::short_name;
+use crate::selection::{Part, Purpose, Selection, SelectionFlags, other_users};
+use crate::terminal::exit::{Exit, Failure, Outcome};
+use crate::terminal::output::{self, safe};
+use crate::terminal::{notes, warnings};
+
+/// Most jobs in one request that changes all matching jobs, so that each answer arrives in time.
+pub(crate) const BATCH_JOBS: &str = "1000";
+/// The only change without a route for filters.
+const REQUEUE: &str = "requeue";
+
+/// Jobs to change.
+#[derive(Debug, Args)]
+pub struct ChangeFlags {
+    /// Do not ask before changing jobs of other users
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) jobs: SelectionFlags,
+}
+
+/// The new priority, and the jobs that get it.
+#[derive(Debug, Args)]
+pub struct PriorityFlags {
+    /// Priority from 0 to 9, 9 first; jobs have 4 by default
+    #[arg(value_name = "N", value_parser = parse_priority)]
+    pub(super) priority: u8,
+    #[command(flatten)]
+    pub(super) jobs: ChangeFlags,
+}
+
+fn parse_priority(text: &str) -> Result<u8, &'static str> {
+    let priority = text.parse().ok().filter(|priority| *priority <= 9);
+    priority.ok_or("expected a priority from 0 to 9 first, as in: understudy priority 9 ID")
+}
+
+/// What a command does to jobs.
+pub(super) struct Change {
+    /// The last part of its paths.
+    pub(super) route: &'static str,
+    /// Follows the route, except for a batch.
+    pub(super) query: &'static str,
+    pub(super) body: Option<Value>,
+    /// Those of the jobs that it can change.
+    states: &'static [JobState],
+    /// What the user is asked, if jobs are of others.
+    action: &'static str,
+    /// The note if a filter changes no job.
+    none: &'static str,
+    kind: Kind,
+}
+
+enum Kind {
+    Cancel,
+    Retry,
+    /// It prints this for a named job, has no route for batches, and goes on after a refusal: one job that has started must not let
+    /// the others start too. One request takes as many jobs as a batch can have, so that the oldest go first.
+    Adjust(String),
+}
+
+impl Change {
+    fn new(route: &'static str, states: &'static [JobState], kind: Kind) -> Self {
+        Self { route, query: "", body: None, states, action: route, none: "no job matches", kind }
+    }
+
+    pub(super) fn cancel() -> Self {
+        Self::new("cancel", &JobState::OPEN, Kind::Cancel)
+    }
+
+    pub(super) fn retry() -> Self {
+        Self::new("retry", &JobState::UNSUCCESSFUL, Kind::Retry)
+    }
+
+    pub(super) fn hold() -> Self {
+        let none = "no job matches that waits and is not held";
+        Self { none, ..Self::new("hold", &JobState::WAITING, Kind::Adjust("held".into())) }
+    }
+
+    pub(super) fn release() -> Self {
+        let none = "no held job matches";
+        Self { none, ..Self::new("release", &JobState::WAITING, Kind::Adjust("released".into())) }
+    }
+
+    pub(super) fn priority(priority: u8) -> Self {
+        let none = "no job matches that waits and has another priority";
+        let (body, kind) =
+            (Some(to_json(&PriorityFields { priority })), Kind::Adjust(format!("priority {priority}")));
+        Self { none, body, action: "change", ..Self::new("priority", &JobState::WAITING, kind) }
+    }
+
+    pub(super) fn requeue() -> Self {
+        let none = "no running job matches";
+        Self { none, ..Self::new(REQUEUE, &[JobState::Running], Kind::Adjust("requeued".into())) }
+    }
+
+    /// Runs a command that needs nothing else.
+    pub(super) async fn run(&self, client: &Client, flags: ChangeFlags) -> Outcome {
+        let jobs = flags.jobs.resolve(client, Purpose::Change).await?;
+        self.confirm(client, &jobs, flags.yes).await?;
+        self.send(client, &jobs).await
+    }
+
+    /// Fails if some jobs are of others, and the user does not agree.
+    pub(super) async fn confirm(&self, client: &Client, jobs: &Selection, yes: bool) -> Result<(), Failure> {
+        if yes || other_users::may_change(client, jobs, self.action, self.states).await? {
+            return Ok(());
+        }
+        Err(Failure::error(match self.kind {
+            Kind::Cancel => "nothing was cancelled",
+            Kind::Retry => "nothing was retried",
+            Kind::Adjust(_) => "nothing was changed",
+        }))
+    }
+
+    /// Changes the jobs. Prints a line for each that is named or matches, and for each named batch.
+    pub(super) async fn send(&self, client: &Client, jobs: &Selection) -> Outcome {
+        let (mut answers, mut exit) = (Vec::new(), Exit::Ok);
+        let goes_on = matches!(self.kind, Kind::Adjust(_)) && jobs.is_list;
+        // The jobs that run again already, after one that was named before them.
+        let mut followers = BTreeMap::new();
+        for part in &jobs.parts {
+            match part {
+                Part::Filter(filter) => answers.push(self.matching(client, filter).await?),
+                Part::Id(id) => match self.named(client, *id, jobs.is_one(), &mut followers).await {
+                    Err(failure) if goes_on && failure.exit == Exit::Error => {
+                        output::print_notice(&format!("{id}: {}", failure.message));
+                        exit = Exit::Error;
+                    }
+                    answer => answers.push(answer?),
+                },
+            }
+        }
+        if client.json {
+            output::json_of(&answers, !jobs.is_list)?;
+        }
+        Ok(exit)
+    }
+
+    /// Changes the job with this id, or if there is none, the batch.
+    async fn named(
+        &self,
+        client: &Client,
+        id: JobId,
+        is_one: bool,
+        followers: &mut BTreeMap<String, String>,
+    ) -> Result<Value, Failure> {
+        let sent = match followers.get(&id.to_string()) {
+            Some(new) => client.get(&format!("{JOBS}/{new}")).await,
+            None => {
+                client.write(&format!("{JOBS}/{id}/{}{}", self.route, self.query), self.body.as_ref()).await
+            }
+        };
+        let job: Answer<Job> = match sent {
+            Err(error) if is_unknown(&error) && !client::lacks_route(&error) => {
+                return self.batch(client, id, error).await;
+            }
+            sent => sent.map_err(client::of_newer_route)?,
+        };
+        if matches!(self.kind, Kind::Retry) || self.route == REQUEUE {
+            warnings::print_with_older(&job.warnings, job.warning.as_ref());
+        }
+        if self.route == "retry" && is_one && notes::shows_progress() {
+            name_dependent(client, id).await;
+        }
+        followers.extend(job.dependents.clone());
+        match &self.kind {
+            _ if client.json => {}
+            Kind::Cancel => output::line(&safe(&job.state))?,
+            Kind::Retry => print_retry(&job)?,
+            Kind::Adjust(done) => output::line(done)?,
+        }
+        Ok(job.json)
+    }
+
+    /// `no_job` is the answer if there is no such batch either.
+    async fn batch(&self, client: &Client, id: JobId, no_job: ApiError) -> Result<Value, Failure> {
+        let refused = |error| Failure::from(if is_unknown(&error) { no_job } else { without_id(error, id) });
+        let path = format!("{BATCHES}/{id}/{}", self.route);
+        let (line, json) = match self.kind {
+            Kind::Cancel => {
+                let batch: Answer<Batch> = client.write(&path, None).await.map_err(refused)?;
+                (ends::summary(&batch), batch.json)
+            }
+            Kind::Retry => {
+                let round: Answer<AcceptedBatch> =
+                    client.write(&path, self.body.as_ref()).await.map_err(refused)?;
+                warnings::print(&round.warnings);
+                (ends::retried(&round), round.json)
+            }
+            Kind::Adjust(_) => {
+                client.batch(id).await.map_err(refused)?;
+                return self.matching(client, &Filter::of_batch(id)).await;
+            }
+        };
+        if !client.json {
+            output::line(&line)?;
+        }
+        Ok(json)
+    }
+
+    async fn matching(&self, client: &Client, filter: &Filter) -> Result<Value, Failure> {
+        let mut path = filter.path(&format!("{JOBS}/{}{}", self.route, self.query));
+        if !matches!(self.kind, Kind::Adjust(_)) {
+            filter.or_states(self.states).check_batches(client).await;
+            path = with_query(&path, [("limit", Some(BATCH_JOBS))]);
+        }
+        let ids = match self.route {
+            REQUEUE => requeue_matching(client, &filter.or_states(self.states)).await?,
+            _ => change_in_pages(client, &path, self.body.as_ref(), !client.json).await?,
+        };
+        filter.warn_of_schedule(client).await;
+        if ids.is_empty() && !client.json {
+            notes::print(self.none);
+        }
+        Ok(json!({ "ids": ids }))
+    }
+}
+
+fn print_retry(job: &Job) -> Result<(), Failure> {
+    output::line(&safe(&job.id))?;
+    // Steps of a pipeline get new inputs too.
+    let how = if job.batch.is_some() && job.labels.contains_key("step") { "" } else { " unchanged" };
+    for (old, new) in &job.dependents {
+        notes::print(&safe(&format!("{old} had failed because of it, and follows{how} as {new}")));
+    }
+    Ok(())
+}
+
+/// Names a job that has failed because of a retried one, and stays so.
+async fn name_dependent(client: &Client, id: JobId) {
+    let Ok(related) = client.get::<Dependencies>(&format!("{JOBS}/{id}/dependencies")).await else {
+        return;
+    };
+    if let Some(job) = related.dependents.iter().find(|job| job.reason.as_deref() == Some("dependency")) {
+        let name = safe(&short_name(job));
+        notes::print(&format!(
+            "{name} has failed because of it; to run that after the new job: understudy retry {name}"
+        ));
+    }
+}
+
+/// Repeats the request until all matching jobs are changed. All requests have the same idempotency key.
+pub(super) async fn change_in_pages(
+    client: &Client,
+    path: &str,
+    body: Option<&Value>,
+    prints_ids: bool,
+) -> Result<Vec<String>, Failure> {
+    let (key, mut ids, mut after) = (client::new_key()?, Vec::new(), None);
+    loop {
+        let path = with_query(path, [("after", after.as_deref())]);
+        let sent = client.send(ApiRequest::post(&path, &key), body).await;
+        let changed: ChangedJobs = sent.map_err(client::of_newer_route)?;
+        if prints_ids {
+            changed.ids.iter().try_for_each(|id| output::line(id))?;
+        }
+        warnings::print(&changed.warnings);
+        ids.extend(changed.ids);
+        after = changed.next;
+        if after.is_none() {
+            return Ok(ids);
+        }
+    }
+}
+
+/// Requeues the running jobs that match, and prints their ids. One that is refused does not keep the others running.
+async fn requeue_matching(client: &Client, filter: &Filter) -> Result<Vec<String>, Failure> {
+    let (mut list, mut done, mut refused) = (filter.list(client, MAX_ITEMS), Vec::new(), 0);
+    let running = list.find(usize::MAX, |job| job.state == "running").await?;
+    if list.has_more {
+        return Err(Failure::usage(format!("more than {MAX_ITEMS} jobs match: add a filter")));
+    }
+    for Job { id, .. } in running.into_iter().rev() {
+        let answer = client.write::<Job>(&format!("{JOBS}/{id}/{REQUEUE}"), None).await;
+        match answer.map_err(client::of_newer_route) {
+            Ok(_) if client.json => done.push(id),
+            Ok(_) => output::line(&id).map(|()| done.push(id))?,
+            Err(failure) if matches!(failure.exit, Exit::Error | Exit::Usage) => {
+                output::print_notice(&format!("{id}: {}", failure.message));
+                refused += 1;
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    if refused == 0 {
+        Ok(done)
+    } else {
+        Err(Failure::error(format!("{} could not be requeued", text::counted(refused, "job"))))
+    }
+}
