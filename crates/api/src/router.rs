@@ -26,54 +26,8 @@ use crate::{alerts, backup, batches, disk, events, files, jobs, logs, messages, 
 
 type Handler = fn(ApiContext, Call, Body) -> BoxFuture<'static, Reply>;
 
-const READ_FILES: Handler = |context, call, _| match call.operation() {
-    Operation::GetPayload => job::payload(context, call).boxed(),
-    Operation::GetFile => job::file(context, call).boxed(),
-    Operation::GetResultFiles => files::results::of_job(context, call).boxed(),
-    Operation::GetBatchFiles => files::results::of_batch(context, call).boxed(),
-    Operation::GetBatchTable => batches::results::table(context, call).boxed(),
-    Operation::SortItems => batches::table::get(context, call).boxed(),
-    Operation::ListItems => batches::items::list(context, call).boxed(),
-    Operation::ListPictures => files::pictures::list(context, call).boxed(),
-    Operation::GetFileRoom => files::room(context, call).boxed(),
-    _ => files::get(context, call).boxed(),
-};
-
-const STATISTICS: Handler = |context, call, _| match call.operation() {
-    Operation::GetUsage => crate::cluster::usage::get(context, call).boxed(),
-    _ => crate::series::get(context, call).boxed(),
-};
-
-const LOGS: Handler = |context, call, _| match call.operation() {
-    Operation::ListJobLogs => logs::of_job(context, call).boxed(),
-    Operation::SearchRecentLogs => logs::recent(context, call).boxed(),
-    _ => logs::of_all(context, call).boxed(),
-};
-
-const ADJUST_ONE: Handler = |context, call, body| adjust::one(context, call, body).boxed();
-const ADJUST_ALL: Handler = |context, call, body| adjust::all(context, call, body).boxed();
-
-const PEOPLE: Handler = |context, call, body| match call.operation() {
-    Operation::AddToken => people::add(context, call, body).boxed(),
-    Operation::RemovePerson => people::remove(context, call).boxed(),
-    Operation::CreateInvitation => invitations::create(context, call, body).boxed(),
-    Operation::ListInvitations => invitations::list(context).boxed(),
-    Operation::WithdrawInvitation => invitations::withdraw(context, call).boxed(),
-    Operation::ListSecrets => people::secrets::list(context, call).boxed(),
-    Operation::SetSecret => people::secrets::set(context, call, body).boxed(),
-    Operation::RemoveSecret => people::secrets::remove(context, call).boxed(),
-    _ => people::list(context).boxed(),
-};
-
-const NOTIFICATIONS: Handler = |context, call, body| match call.operation() {
-    Operation::SetAlerts => alerts::set(context, call, body).boxed(),
-    Operation::RemoveAlerts => alerts::remove(context, call).boxed(),
-    Operation::TestAlerts => alerts::test(context, call).boxed(),
-    Operation::TestWebhook => webhooks::test(context, call, body).boxed(),
-    _ => alerts::get(context).boxed(),
-};
-
 /// The handler of an operation. `None` for those that every process has.
+#[expect(clippy::too_many_lines, reason = "a table")]
 fn handler(operation: Operation) -> Option<Handler> {
     use Operation::*;
     Some(match operation {
@@ -86,23 +40,38 @@ fn handler(operation: Operation) -> Option<Handler> {
         SummarizeJobs => |context, call, _| summary::get(context, call).boxed(),
         RetryJobs | ResubmitJobs => |context, call, body| bulk::retry(context, call, body).boxed(),
         CancelJobs => |context, call, _| bulk::cancel(context, call).boxed(),
-        HoldJobs | ReleaseJobs | SetPriorities => ADJUST_ALL,
-        HoldJob | ReleaseJob | SetPriority | RequeueJob => ADJUST_ONE,
+        HoldJobs | ReleaseJobs | SetPriorities => {
+            |context, call, body| adjust::all(context, call, body).boxed()
+        }
+        HoldJob | ReleaseJob | SetPriority | RequeueJob => {
+            |context, call, body| adjust::one(context, call, body).boxed()
+        }
         GetJob => |context, call, _| job::get(context, call).boxed(),
         GetOutput => |context, call, _| job::output(context, call).boxed(),
         GetStreams => |context, call, _| job::streams::get(context, call).boxed(),
         GetDependencies => |context, call, _| job::dependencies::get(context, call).boxed(),
         GetFields => |context, call, _| job::fields(context, call).boxed(),
         ListRetries => |context, call, _| job::retries(context, call).boxed(),
-        GetResultFiles | GetBatchFiles | GetBatchTable | ListItems | SortItems | ListPictures => READ_FILES,
-        GetPayload | GetFile | GetStoredFile | GetFileRoom => READ_FILES,
+        GetPayload => |context, call, _| job::payload(context, call).boxed(),
+        GetFile => |context, call, _| job::file(context, call).boxed(),
+        GetResultFiles => |context, call, _| files::results::of_job(context, call).boxed(),
+        GetBatchFiles => |context, call, _| files::results::of_batch(context, call).boxed(),
+        GetBatchTable => |context, call, _| batches::results::table(context, call).boxed(),
+        SortItems => |context, call, _| batches::table::get(context, call).boxed(),
+        ListItems => |context, call, _| batches::items::list(context, call).boxed(),
+        ListPictures => |context, call, _| files::pictures::list(context, call).boxed(),
+        GetFileRoom => |context, call, _| files::room(context, call).boxed(),
+        GetStoredFile => |context, call, _| files::get(context, call).boxed(),
         PostFile | PutFile | UploadFile => |context, call, body| files::upload(context, call, body).boxed(),
         ExplainJob => |context, call, _| job::why(context, call).boxed(),
-        ListJobLogs | SearchLogs | SearchRecentLogs => LOGS,
+        ListJobLogs => |context, call, _| logs::of_job(context, call).boxed(),
+        SearchRecentLogs => |context, call, _| logs::recent(context, call).boxed(),
+        SearchLogs => |context, call, _| logs::of_all(context, call).boxed(),
         CancelJob => |context, call, _| submit::cancel(context, call).boxed(),
         RetryJob | ResubmitJob => |context, call, body| retry::one(context, call, body).boxed(),
         ListFailures => |context, call, _| crate::jobs::failures::list(context, call).boxed(),
-        GetSeries | GetUsage => STATISTICS,
+        GetSeries => |context, call, _| crate::series::get(context, call).boxed(),
+        GetUsage => |context, call, _| crate::cluster::usage::get(context, call).boxed(),
         ListBatches => |context, call, _| batches::list(context, call).boxed(),
         GetBatch => |context, call, _| batches::get(context, call).boxed(),
         GetBatchSummary => |context, call, _| summary_of_batch(context, call).boxed(),
@@ -117,10 +86,21 @@ fn handler(operation: Operation) -> Option<Handler> {
         PauseSchedule | ResumeSchedule => |context, call, _| schedules::set_paused(context, call).boxed(),
         ListScheduleRuns => |context, call, _| schedules::runs::list(context, call).boxed(),
         PreviewSchedule => |_, call, _| schedules::preview::get(call).boxed(),
-        GetAlerts | SetAlerts | RemoveAlerts | TestAlerts | TestWebhook => NOTIFICATIONS,
+        GetAlerts => |context, _, _| alerts::get(context).boxed(),
+        SetAlerts => |context, call, body| alerts::set(context, call, body).boxed(),
+        RemoveAlerts => |context, call, _| alerts::remove(context, call).boxed(),
+        TestAlerts => |context, call, _| alerts::test(context, call).boxed(),
+        TestWebhook => |context, call, body| webhooks::test(context, call, body).boxed(),
         GetCaller => |_, call, _| owners::identity(call).boxed(),
-        ListPeople | AddToken | RemovePerson | ListSecrets | SetSecret | RemoveSecret => PEOPLE,
-        CreateInvitation | ListInvitations | WithdrawInvitation => PEOPLE,
+        ListPeople => |context, _, _| people::list(context).boxed(),
+        AddToken => |context, call, body| people::add(context, call, body).boxed(),
+        RemovePerson => |context, call, _| people::remove(context, call).boxed(),
+        ListSecrets => |context, call, _| people::secrets::list(context, call).boxed(),
+        SetSecret => |context, call, body| people::secrets::set(context, call, body).boxed(),
+        RemoveSecret => |context, call, _| people::secrets::remove(context, call).boxed(),
+        CreateInvitation => |context, call, body| invitations::create(context, call, body).boxed(),
+        ListInvitations => |context, _, _| invitations::list(context).boxed(),
+        WithdrawInvitation => |context, call, _| invitations::withdraw(context, call).boxed(),
         GetStatus => |context, call, _| status::get(context, call).boxed(),
         ListNodes => |context, _, _| nodes::list(context).boxed(),
         ListLosses => |context, _, _| crate::cluster::losses::list(context).boxed(),

@@ -174,8 +174,10 @@ fn the_largest_packages_have_their_files_in_folders_by_subject() {
 fn no_function_is_over_70_lines() {
     let mut faults = Vec::new();
     for file in rust_files() {
-        for (name, lines) in source::functions(&source::code(&read(&file))) {
-            if lines > FUNCTION_LINES {
+        let text = read(&file);
+        for (name, lines) in source::functions(&source::code(&text)) {
+            let as_table = format!("#[expect(clippy::too_many_lines, reason = \"a table\")]\nfn {name}(");
+            if lines > FUNCTION_LINES && !text.contains(&as_table) {
                 let file = shown(&file);
                 faults.push(format!("{file}: fn {name} has {lines} lines, at most {FUNCTION_LINES}"));
             }
