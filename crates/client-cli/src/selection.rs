@@ -44,7 +44,7 @@ pub struct SelectionFlags {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Read,
-    /// It prints their output as it is.
+    /// It prints their output as it is. After the retry of one job of a batch, `latest` means only that job.
     Print,
     Change,
 }
@@ -74,7 +74,8 @@ impl SelectionFlags {
         for word in &self.ids {
             match word.meaning(client, purpose).await? {
                 Meaning::Latest(job) => {
-                    let batch = job.batch.as_ref().filter(|_| purpose != Purpose::Print);
+                    let is_alone = purpose == Purpose::Print && runs::is_single_retry(client, &job).await?;
+                    let batch = job.batch.as_ref().filter(|_| !is_alone);
                     parts.push(Part::Id(parse_id(batch.unwrap_or(&job.id))?));
                 }
                 Meaning::Id(id) | Meaning::Name(Named::Batch(id) | Named::Schedule { newest: id, .. }) => {

@@ -8,6 +8,7 @@ use protocol::limits::BATCH_JOBS;
 use crate::requests::client::Client;
 use crate::requests::routes;
 use crate::selection::filter::Filter;
+use crate::selection::lookup::parse_id;
 use crate::terminal::exit::Failure;
 
 /// Most jobs that one filter or batch may give: a full batch, with room for its retries.
@@ -33,6 +34,15 @@ impl Run {
 /// The jobs that match, without those that were retried.
 pub(crate) async fn newest_jobs(client: &Client, filter: &Filter) -> Result<Vec<Job>, Failure> {
     Ok(newest_runs(client, filter).await?.into_iter().map(|run| run.job).collect())
+}
+
+/// Whether a job of a batch is a retry, and no other retry in the batch was open when it was made.
+pub(super) async fn is_single_retry(client: &Client, job: &Job) -> Result<bool, Failure> {
+    let (Some(batch), Some(_)) = (&job.batch, &job.retry_of) else { return Ok(false) };
+    let mut list = Filter::of_batch(parse_id(batch)?).list(client, 2);
+    let Some(before) = list.find(1, |other| other.id != job.id).await?.pop() else { return Ok(true) };
+    let had_ended = before.finished_at.is_some_and(|end| end < job.submitted_at);
+    Ok(before.retry_of.is_none() || had_ended)
 }
 
 /// The jobs that match, newest first.
