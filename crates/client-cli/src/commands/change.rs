@@ -109,13 +109,18 @@ impl Change {
 
     /// Runs a command that needs nothing else.
     pub(super) async fn run(&self, client: &Client, flags: ChangeFlags) -> Outcome {
-        let jobs = flags.jobs.resolve(client, Purpose::Change).await?;
-        self.confirm(client, &jobs, flags.yes).await?;
+        let mut jobs = flags.jobs.resolve(client, Purpose::Change).await?;
+        self.confirm(client, &mut jobs, flags.yes).await?;
         self.send(client, &jobs).await
     }
 
     /// Fails if some jobs are of others, and the user does not agree.
-    pub(super) async fn confirm(&self, client: &Client, jobs: &Selection, yes: bool) -> Result<(), Failure> {
+    pub(super) async fn confirm(
+        &self,
+        client: &Client,
+        jobs: &mut Selection,
+        yes: bool,
+    ) -> Result<(), Failure> {
         if yes || other_users::may_change(client, jobs, self.action, self.states).await? {
             return Ok(());
         }

@@ -1,6 +1,7 @@
 //! Filters for jobs, and the jobs that match them.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use api_types::{ItemFilter, Job};
 use clap::Args;
@@ -56,6 +57,9 @@ pub(crate) struct FilterFlags {
     /// Jobs submitted since then, such as 2h, 06:00, yesterday, mon or 2027-03-01
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_since)]
     since: Option<String>,
+    /// Jobs submitted before this time.
+    #[arg(skip)]
+    before: Option<String>,
 }
 
 /// Filters whose batch is an id, so that they stay with it when a newer one gets its name.
@@ -121,6 +125,13 @@ impl Filter {
         let mut flags = self.0.clone();
         flags.state.get_or_insert_with(|| Vec::from_iter(states.iter().map(|state| state.name())).join(","));
         Self(flags)
+    }
+
+    /// Leaves out the jobs that are submitted after this time. Those that a pipeline's run still gets are meant with it.
+    pub(super) fn end_at(&mut self, submitted_at: &str) {
+        if let (Ok(time), None) = (submitted_at.parse::<jiff::Timestamp>(), &self.0.batch) {
+            self.0.before = Some((time + Duration::from_millis(1)).to_string());
+        }
     }
 
     /// Up to `most` jobs that match, newest first.
@@ -304,6 +315,7 @@ impl Filter {
             },
             ("reason", self.0.reason.as_deref()),
             ("from", self.0.since.as_deref()),
+            ("to", self.0.before.as_deref()),
         ];
         let name = self.0.name.as_ref().map(|name| format!("name={name}"));
         let labels = self.0.label.iter().chain(&name).map(|label| ("label", Some(label.as_str())));

@@ -6,16 +6,16 @@ use api_types::Job;
 use protocol::JobState;
 
 use crate::requests::client::{Client, MAX_ITEMS};
-use crate::selection::{Selection, person};
+use crate::selection::{Part, Selection, person};
 use crate::terminal::exit::Failure;
 use crate::terminal::output;
 use crate::terminal::question::{agrees, can_ask};
 
 /// Returns true if the jobs in these states may be changed: all are of this user, or the user agrees. Elsewhere than on a terminal
-/// nobody is asked, and only a cancel by filter warns.
+/// nobody is asked, and only a cancel by filter warns. A filter is narrowed to the jobs that were looked at.
 pub(crate) async fn may_change(
     client: &Client,
-    jobs: &Selection,
+    jobs: &mut Selection,
     action: &str,
     states: &[JobState],
 ) -> Result<bool, Failure> {
@@ -23,8 +23,18 @@ pub(crate) async fn may_change(
     let is_warned = action == "cancel" && jobs.filter().is_some_and(|filter| !filter.names_owner());
     let Some(me) = person::user().filter(|_| is_asked || is_warned) else { return Ok(true) };
     let mut owners = Owners { me, jobs: 0, others: BTreeMap::new() };
-    for part in &jobs.parts {
-        part.visit(client, states, MAX_ITEMS, |job| owners.add(&job)).await?;
+    for part in &mut jobs.parts {
+        let mut newest = String::new();
+        let add = |job: Job| {
+            owners.add(&job);
+            if job.submitted_at > newest {
+                newest = job.submitted_at;
+            }
+        };
+        part.visit(client, states, MAX_ITEMS, add).await?;
+        if let Part::Filter(filter) = part {
+            filter.end_at(&newest);
+        }
     }
     let Some(question) = owners.question(action) else { return Ok(true) };
     if !is_asked {

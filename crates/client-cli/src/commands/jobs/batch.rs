@@ -83,7 +83,7 @@ pub(crate) async fn run(client: &Client, command: BatchCommand) -> Outcome {
         }
         BatchCommand::Cancel { batch, yes } => {
             let id = resolve(client, &batch.id).await?;
-            Change::cancel().confirm(client, &Selection::of_id(id), yes).await?;
+            Change::cancel().confirm(client, &mut Selection::of_id(id), yes).await?;
             client.print(&client.post(&format!("{BATCHES}/{id}/cancel")).await?, |batch| {
                 output::line(&summary(batch))
             })
