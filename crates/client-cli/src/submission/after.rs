@@ -8,6 +8,7 @@ use protocol::{JobId, WantedEnd};
 
 use crate::requests::client::Client;
 use crate::selection::chunks;
+use crate::selection::lookup::names::Word;
 use crate::selection::lookup::{self, JobRef, batch};
 use crate::terminal::exit::{Exit, Failure};
 
@@ -38,20 +39,20 @@ async fn source_id(client: &Client, typed: &str) -> Result<String, Failure> {
     {
         return Ok(id);
     }
-    Ok(job.resolve(client).await?.to_string())
+    Ok(Word::from_str(typed).map_err(Failure::usage)?.id(client).await?.to_string())
 }
 
 /// A job and how it must end, as users type it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct ParentRef {
-    job: JobRef,
+    job: Word,
     on: WantedEnd,
 }
 
 impl ParentRef {
     /// A name is not taken, because it could mean a job of an earlier day, after which the new one would start at once.
     fn explain(&self, failure: Failure) -> Failure {
-        if !matches!(self.job, JobRef::Part(_)) || failure.exit != Exit::Error {
+        if self.job.is_never_name() || failure.exit != Exit::Error {
             return failure;
         }
         let hint = "--after takes no names; use the id that `submit` has printed, or `latest`";
@@ -78,11 +79,11 @@ impl AfterFlags {
 
     /// Adds the fields `after` and `input_from` to a submission. Asks the cluster for the ids that are not typed in full.
     pub(crate) async fn add_to(&self, client: &Client, job: &mut JobFields) -> Result<(), Failure> {
-        let mut named: Vec<JobRef> = self.after.iter().map(|parent| parent.job.clone()).collect();
+        let mut named: Vec<JobRef> = self.after.iter().flat_map(|parent| parent.job.reference()).collect();
         named.extend(self.input_from.iter().filter_map(|(source, _)| source.parse().ok()));
         lookup::warn_of_arrays(client, &named).await;
         for parent in &self.after {
-            let id = parent.job.resolve(client).await.map_err(|failure| parent.explain(failure))?;
+            let id = parent.job.id(client).await.map_err(|failure| parent.explain(failure))?;
             job.after.push(ParentFields { job: id.to_string(), on: Some(parent.on.name().into()) });
         }
         for (source, pattern) in &self.input_from {
@@ -122,7 +123,8 @@ mod tests {
 
     #[test]
     fn a_parent_is_typed_with_its_end() {
-        let parsed = |text: &str| text.parse::<ParentRef>().map(|parent| (parent.job, parent.on));
+        let parsed =
+            |text: &str| text.parse::<ParentRef>().map(|parent| (parent.job.reference().unwrap(), parent.on));
         assert_eq!(parsed("latest"), Ok((JobRef::Latest, WantedEnd::Succeeded)));
         assert_eq!(parsed("01ma:failed"), Ok((JobRef::Part("01MA".to_string()), WantedEnd::Failed)));
         assert_eq!(parsed("latest:ended"), Ok((JobRef::Latest, WantedEnd::Ended)));

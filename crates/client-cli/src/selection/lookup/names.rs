@@ -66,6 +66,7 @@ pub(crate) enum Named {
         /// Its newest job, or the batch of its newest run.
         newest: JobId,
         is_batch: bool,
+        is_own: bool,
     },
 }
 
@@ -83,6 +84,12 @@ impl Word {
         matches!(self.reference(), Ok(JobRef::Latest | JobRef::Number(_)))
     }
 
+    /// The job or batch that the word means as an id, a number or `latest`. A part of an id must not be a name of the caller's too.
+    pub(crate) async fn id(&self, client: &Client) -> Result<JobId, Failure> {
+        let id = self.reference()?.resolve(client).await?;
+        self.check_hidden_name(client, id).await.map(|()| id)
+    }
+
     pub(crate) async fn meaning(&self, client: &Client, purpose: Purpose) -> Result<Meaning, Failure> {
         let resolved = match self.reference() {
             Ok(JobRef::Latest) => return Ok(Meaning::Latest(Box::new(latest(client).await?))),
@@ -90,12 +97,7 @@ impl Word {
             Err(failure) => Err(failure),
         };
         let failure = match resolved {
-            Ok(id) => {
-                if purpose != Purpose::Change && !self.is_never_name() {
-                    self.warn_of_hidden_name(client, id).await;
-                }
-                return Ok(Meaning::Id(id));
-            }
+            Ok(id) => return self.check_hidden_name(client, id).await.map(|()| Meaning::Id(id)),
             Err(failure) if self.may_be_name(client).await => failure,
             Err(failure) => return Err(failure),
         };
@@ -143,14 +145,22 @@ impl Word {
         }
     }
 
-    async fn warn_of_hidden_name(&self, client: &Client, id: JobId) {
-        if self.0.len() < SHOWN_CHARS
-            && let Ok(found) = find(client, &self.0).await
-            && !found.choices.is_empty()
-        {
-            let text = format!("{} is read as a part of the id {id}; for the name, type:", self.0);
-            warnings::warn(WarningCode::AmbiguousName, text + &found.listed(&self.0));
+    /// Refuses a part of this id that is also a name of the caller's, and warns if a short one is a name of others.
+    async fn check_hidden_name(&self, client: &Client, id: JobId) -> Result<(), Failure> {
+        if self.is_never_name() || self.0.parse::<JobId>().is_ok() {
+            return Ok(());
         }
+        let (word, found) = (&self.0, find(client, &self.0).await?);
+        let own = found.own();
+        if !own.choices.is_empty() {
+            let choices = format!("\n  the id that begins or ends with it: {id}{}", own.listed(word));
+            return Err(Failure::usage(format!("{word} is ambiguous; choose one:{choices}")));
+        }
+        if word.len() < SHOWN_CHARS && !found.choices.is_empty() {
+            let text = format!("{word} is read as a part of the id {id}; for the name, type:");
+            warnings::warn(WarningCode::AmbiguousName, text + &found.listed(word));
+        }
+        Ok(())
     }
 }
 
@@ -165,6 +175,17 @@ struct Found {
 }
 
 impl Found {
+    /// Without the choices that belong to other people.
+    fn own(&self) -> Self {
+        let mut own = Self { has_idle_schedule: self.has_idle_schedule, ..Self::default() };
+        for choice in &self.choices {
+            if self.others.is_empty() && !matches!(choice, Named::Schedule { is_own: false, .. }) {
+                own.choices.push(choice.clone());
+            }
+        }
+        own
+    }
+
     /// A line for each choice, with what selects it.
     fn listed(&self, name: &str) -> String {
         let word = quoted(name);
@@ -225,7 +246,8 @@ async fn find(client: &Client, name: &str) -> Result<Found, Failure> {
             found.choices.remove(0);
             newest = newest.max(batch);
         }
-        found.choices.push(Named::Schedule { name: schedule.name, newest, is_batch: job.batch.is_some() });
+        let (is_batch, is_own) = (job.batch.is_some(), is_own(&&job));
+        found.choices.push(Named::Schedule { name: schedule.name, newest, is_batch, is_own });
     }
     Ok(found)
 }
