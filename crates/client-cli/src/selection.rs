@@ -4,13 +4,14 @@ pub(crate) mod chunks;
 pub(crate) mod filter;
 pub mod lookup;
 pub(crate) mod other_users;
+pub(crate) mod own_names;
 pub(crate) mod person;
 pub(crate) mod runs;
 pub(crate) mod since;
 
 use api_types::Job;
 use clap::Args;
-use protocol::{JobId, JobState};
+use protocol::{JobId, JobState, WarningCode};
 
 use self::filter::{Filter, FilterFlags};
 use self::lookup::names::{self, Meaning, Named, Word};
@@ -18,6 +19,7 @@ use self::lookup::{JobRef, parse_id};
 use crate::requests::client::Client;
 use crate::requests::routes::JobOrBatch;
 use crate::terminal::exit::Failure;
+use crate::terminal::warnings;
 
 /// Most single jobs of one name among which a command chooses the one that it shows.
 const COMPARED_JOBS: usize = 20;
@@ -33,7 +35,7 @@ pub struct OneJob {
 /// Some jobs, as typed.
 #[derive(Debug, Args)]
 pub struct SelectionFlags {
-    /// Ids of jobs, their beginnings or ends, numbers (%42), or `latest`: what you submitted last
+    /// Ids of jobs, their beginnings or ends, numbers (%42), names of your jobs, batches or schedules, or `latest`: what you submitted last
     #[arg(value_name = "ID", conflicts_with = "FilterFlags", required_unless_present = "FilterFlags")]
     ids: Vec<Word>,
     #[command(flatten, next_help_heading = "Filters, instead of ids")]
@@ -46,7 +48,8 @@ pub(crate) enum Purpose {
     Read,
     /// It prints their output as it is. After the retry of one job of a batch, `latest` means only that job.
     Print,
-    Change,
+    /// It changes those in these states. A name means only jobs of the caller.
+    Change(&'static [JobState]),
 }
 
 /// Some jobs. No `latest`, number, name or part of an id is left in it, so each use means the same ones.
@@ -55,6 +58,8 @@ pub(crate) struct Selection {
     pub(crate) parts: Vec<Part>,
     /// Several words, or the name of single jobs: the answer is a list even if there is only one job so far.
     pub(crate) is_list: bool,
+    /// The name of single jobs was typed.
+    pub(crate) has_named_jobs: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -67,12 +72,20 @@ pub(crate) enum Part {
 impl SelectionFlags {
     /// Asks the cluster about all but whole ids.
     pub(crate) async fn resolve(self, client: &Client, purpose: Purpose) -> Result<Selection, Failure> {
-        let (mut parts, mut is_list) = (Vec::new(), self.ids.len() > 1);
+        let (mut parts, mut has_named_jobs) = (Vec::new(), false);
         if self.ids.is_empty() {
             parts.push(Part::Filter(Box::new(self.filters.resolve(client).await?)));
         }
         for word in &self.ids {
-            match word.meaning(client, purpose).await? {
+            let mut meaning = word.meaning(client, purpose).await?;
+            match (&mut meaning, purpose) {
+                (Meaning::Name(named), Purpose::Change(states)) => own_names::narrow(word, named, states)?,
+                (Meaning::Name(Named::Jobs(jobs)), _) => {
+                    names::reuse(word, jobs).inspect(|text| warnings::warn(WarningCode::NameReused, text));
+                }
+                _ => {}
+            }
+            match meaning {
                 Meaning::Latest(job) => {
                     let is_alone = purpose == Purpose::Print && runs::is_single_retry(client, &job).await?;
                     let batch = job.batch.as_ref().filter(|_| !is_alone);
@@ -85,15 +98,14 @@ impl SelectionFlags {
                     parts.push(Part::Filter(Box::new(Filter::of_name_in(id, word.text()))))
                 }
                 Meaning::Name(Named::Jobs(jobs)) => {
-                    names::warn_of_reuse(word, &jobs);
-                    is_list = true;
+                    has_named_jobs = true;
                     for job in jobs.iter().rev() {
                         parts.push(Part::Id(parse_id(&job.id)?));
                     }
                 }
             }
         }
-        Ok(Selection { parts, is_list })
+        Ok(Selection { parts, is_list: has_named_jobs || self.ids.len() > 1, has_named_jobs })
     }
 
     /// The words that can be an id, a number or `latest`.
@@ -104,7 +116,7 @@ impl SelectionFlags {
 
 impl Selection {
     pub(crate) fn of_id(id: JobId) -> Self {
-        Self { parts: vec![Part::Id(id)], is_list: false }
+        Self { parts: vec![Part::Id(id)], is_list: false, has_named_jobs: false }
     }
 
     /// The filter, if that is all.

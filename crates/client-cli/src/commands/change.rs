@@ -56,7 +56,7 @@ pub(super) struct Change {
     pub(super) query: &'static str,
     pub(super) body: Option<Value>,
     /// Those of the jobs that it can change.
-    states: &'static [JobState],
+    pub(super) states: &'static [JobState],
     /// What the user is asked, if jobs are of others.
     action: &'static str,
     /// The note if a filter changes no job.
@@ -109,7 +109,7 @@ impl Change {
 
     /// Runs a command that needs nothing else.
     pub(super) async fn run(&self, client: &Client, flags: ChangeFlags) -> Outcome {
-        let mut jobs = flags.jobs.resolve(client, Purpose::Change).await?;
+        let mut jobs = flags.jobs.resolve(client, Purpose::Change(self.states)).await?;
         self.confirm(client, &mut jobs, flags.yes).await?;
         self.send(client, &jobs).await
     }
@@ -134,13 +134,14 @@ impl Change {
     /// Changes the jobs. Prints a line for each that is named or matches, and for each named batch.
     pub(super) async fn send(&self, client: &Client, jobs: &Selection) -> Outcome {
         let (mut answers, mut exit) = (Vec::new(), Exit::Ok);
-        let goes_on = matches!(self.kind, Kind::Adjust(_)) && jobs.is_list;
+        // One job of a name may have ended since it was looked up.
+        let goes_on = jobs.has_named_jobs || (matches!(self.kind, Kind::Adjust(_)) && jobs.is_list);
         // The jobs that run again already, after one that was named before them.
         let mut followers = BTreeMap::new();
         for part in &jobs.parts {
             match part {
                 Part::Filter(filter) => answers.push(self.matching(client, filter).await?),
-                Part::Id(id) => match self.named(client, *id, jobs.is_one(), &mut followers).await {
+                Part::Id(id) => match self.named(client, *id, jobs.parts.len() == 1, &mut followers).await {
                     Err(failure) if goes_on && failure.exit == Exit::Error => {
                         output::print_notice(&format!("{id}: {}", failure.message));
                         exit = Exit::Error;

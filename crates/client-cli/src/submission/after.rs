@@ -7,15 +7,15 @@ use clap::Args;
 use protocol::{JobId, WantedEnd};
 
 use crate::requests::client::Client;
-use crate::selection::chunks;
 use crate::selection::lookup::names::Word;
 use crate::selection::lookup::{self, JobRef, batch};
-use crate::terminal::exit::{Exit, Failure};
+use crate::selection::{chunks, own_names};
+use crate::terminal::exit::Failure;
 
 /// The jobs that a new one starts after.
 #[derive(Debug, Default, Args)]
 pub(crate) struct AfterFlags {
-    /// Start after this job has succeeded; also ID:failed, ID:unsuccessful or ID:ended (repeatable)
+    /// Start after this job (id, or name of an open one) has succeeded; also ID:failed, ID:unsuccessful or ID:ended (repeatable)
     #[arg(long, value_name = "ID")]
     after: Vec<ParentRef>,
     /// Start after this job or batch (id or name) has succeeded, with its outputs or those that match (repeatable)
@@ -49,17 +49,6 @@ struct ParentRef {
     on: WantedEnd,
 }
 
-impl ParentRef {
-    /// A name is not taken, because it could mean a job of an earlier day, after which the new one would start at once.
-    fn explain(&self, failure: Failure) -> Failure {
-        if self.job.is_never_name() || failure.exit != Exit::Error {
-            return failure;
-        }
-        let hint = "--after takes no names; use the id that `submit` has printed, or `latest`";
-        Failure { message: format!("{}\n  {hint}", failure.message), ..failure }
-    }
-}
-
 impl FromStr for ParentRef {
     type Err = String;
 
@@ -83,8 +72,9 @@ impl AfterFlags {
         named.extend(self.input_from.iter().filter_map(|(source, _)| source.parse().ok()));
         lookup::warn_of_arrays(client, &named).await;
         for parent in &self.after {
-            let id = parent.job.id(client).await.map_err(|failure| parent.explain(failure))?;
-            job.after.push(ParentFields { job: id.to_string(), on: Some(parent.on.name().into()) });
+            for id in own_names::parents(client, &parent.job).await? {
+                job.after.push(ParentFields { job: id.to_string(), on: Some(parent.on.name().into()) });
+            }
         }
         for (source, pattern) in &self.input_from {
             let id = source_id(client, source).await?;

@@ -44,7 +44,7 @@ const COMMON_FLAGS: [(&[&str], &str); 16] = [
 ];
 
 /// Shorter texts for flags and arguments, by how their usual text begins.
-const BRIEF_TEXTS: [(&str, &str); 16] = [
+const BRIEF_TEXTS: [(&str, &str); 15] = [
     ("Class of the job: sh", "sh, python, or another class; not needed with `--`"),
     ("After `--`: arguments", "After `--`: a command to run as typed"),
     ("Name to find the job by", "Name to find the job by"),
@@ -56,14 +56,10 @@ const BRIEF_TEXTS: [(&str, &str); 16] = [
     ("Run in the current folder", "Run in the current folder, not in an empty one"),
     ("Memory to reserve", "Memory to reserve, such as 512MiB"),
     ("GPUs to reserve", "GPUs to reserve"),
-    ("Start after this job has succeeded", "Start after this job has succeeded"),
+    ("Start after this job (id, or", "Start after this job has succeeded"),
     ("Jobs typed under this account", "Jobs typed under this account of a machine"),
     ("Jobs of this batch", "Jobs of the batch with this id or name"),
-    (
-        "Ids of jobs, their beginnings or ends, numbers (%42), names",
-        "Ids, numbers such as %42, names, or `latest`",
-    ),
-    ("Ids of jobs", "Ids, numbers such as %42, or `latest`"),
+    ("Ids of jobs", "Ids, numbers such as %42, names, or `latest`"),
 ];
 
 /// Replaces the whole help by the short one, unless `--help` or `help` has asked for it. The stream and the exit code stay.

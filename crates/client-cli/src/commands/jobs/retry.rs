@@ -143,7 +143,8 @@ impl JobChangeFlags {
 /// Runs `retry`.
 pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
     let RetryCommand { dependents, no_dependents, selected: ChangeFlags { yes, jobs }, changes } = flags;
-    let (mut change, mut jobs) = (Change::retry(), jobs.resolve(client, Purpose::Change).await?);
+    let mut change = Change::retry();
+    let mut jobs = jobs.resolve(client, Purpose::Change(change.states)).await?;
     let mut changes = changes.fields(client, &jobs, false).await?;
     change.confirm(client, &mut jobs, yes).await?;
     edited_inputs::warn(client, &jobs, &changes).await;

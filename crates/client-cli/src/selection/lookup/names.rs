@@ -102,17 +102,17 @@ impl Word {
             Err(failure) => return Err(failure),
         };
         let name = safe(&self.0);
-        let mut found = match find(client, &self.0).await {
-            Ok(found) if purpose == Purpose::Change && !found.choices.is_empty() => {
-                let message = format!(
-                    "{name} is a name, and this command takes ids or filters:{}",
-                    found.listed(&self.0)
-                );
+        let mut found = find(client, &self.0).await?;
+        if let Purpose::Change(_) = purpose {
+            let own = found.own();
+            if own.choices.is_empty() && !found.choices.is_empty() {
+                let choices = found.listed(&self.0);
+                let message =
+                    format!("no job of yours has the name {name}; for those of others, type:{choices}");
                 return Err(Failure { message, ..failure });
             }
-            _ if purpose == Purpose::Change => return Err(failure),
-            found => found?,
-        };
+            found = own;
+        }
         if found.choices.len() > 1 {
             return Err(Failure::usage(format!("{name} is ambiguous; choose one:{}", found.listed(&self.0))));
         }
@@ -131,6 +131,7 @@ impl Word {
         }
         if let Named::Jobs(jobs) = &named
             && jobs.len() > 1
+            && !matches!(purpose, Purpose::Change(_))
         {
             notes::print(&format!("{} jobs have the name {name}", jobs.len()));
         }
@@ -196,7 +197,11 @@ impl Found {
                 Named::InBatch(id) => format!("jobs within a batch: --batch {id} --name {word}"),
                 Named::Jobs(jobs) => match &jobs[..] {
                     [job] => format!("a job: {}; all jobs with the name: --name {word}", job.id),
-                    _ => format!("{} jobs; all with the name: --name {word}", jobs.len()),
+                    _ => format!(
+                        "{} jobs, the newest of which is {}; all with the name: --name {word}",
+                        jobs.len(),
+                        jobs[0].id
+                    ),
                 },
                 Named::Schedule { name, newest, .. } => {
                     let label = quoted(&format!("{LABEL}={name}"));
@@ -338,24 +343,22 @@ fn owner(job: &Job) -> String {
     known.map_or_else(|| "somebody without a name".to_string(), String::clone)
 }
 
-/// Warns if the single jobs of a name, newest first, include one that did not succeed and was followed by another.
-pub(crate) fn warn_of_reuse(name: &Word, jobs: &[Job]) {
-    let Some((newest, older)) = jobs.split_first() else { return };
+/// What to say if the single jobs of a name, newest first, include one that did not succeed and was followed by another.
+pub(crate) fn reuse(name: &Word, jobs: &[Job]) -> Option<String> {
+    let (newest, older) = jobs.split_first()?;
     // Jobs that were open at the same time belong together, and so does the retry of one of them.
-    let Some(successor) = jobs.iter().find(|job| job.retry_of.is_none()) else { return };
+    let successor = jobs.iter().find(|job| job.retry_of.is_none())?;
     let is_replaced = |job: &&Job| {
         !job.has_succeeded() && job.finished_at.as_ref().is_some_and(|end| *end < successor.submitted_at)
     };
-    if let Some(old) = older.iter().find(is_replaced) {
-        let text = format!(
-            "{} means all {} jobs with that name, including the earlier {}, which did not succeed; the newest is {}",
-            quoted(&name.0),
-            jobs.len(),
-            short_name(old),
-            short_name(newest)
-        );
-        warnings::warn(WarningCode::NameReused, safe(&text));
-    }
+    let old = older.iter().find(is_replaced)?;
+    Some(safe(&format!(
+        "{} means all {} jobs with that name, including the earlier {}, which did not succeed; the newest is {}",
+        quoted(&name.0),
+        jobs.len(),
+        short_name(old),
+        short_name(newest)
+    )))
 }
 
 /// Warns if a schedule has this name, and its jobs do not. The pages call them by it all the same.
