@@ -13,7 +13,7 @@ use ::text::parse_time;
 use api_types::{Dependencies, Failures, Job, LogLine, Logs, Pictures, Retries, Why};
 use askama::Template;
 use axum::extract::{Path, Query, State};
-use axum::http::Method;
+use axum::http::{Method, Uri};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -105,10 +105,11 @@ pub(crate) async fn page(
     State(api): State<Api>,
     Path(id): Path<String>,
     Query(address): Query<Address>,
+    uri: Uri,
 ) -> Shown {
-    let path = path_of(&id)?;
     // A node that knows the job answers at once, also without a majority. The page follows what changes.
-    let job: Job = api.get(&format!("{path}?stale=1")).await?;
+    let job: Job = api.get(&format!("{}?stale=1", path_of(&id, &uri)?)).await?;
+    let path = format!("/api/v1/jobs/{}", job.id);
     let frame = Frame::load(&api, "jobs").await;
     let part = |name: &str| format!("{path}/{name}?stale=1");
     let why: Why = api.get_or_default(&part("why")).await;
@@ -280,8 +281,12 @@ fn may_retry(job: &Job) -> bool {
     matches!(job.state.as_str(), "failed" | "cancelled")
 }
 
-/// Returns the API path of a job.
-fn path_of(id: &str) -> Result<String, PageError> {
-    let unknown = |_| PageError::new(404, "There is no such job", "A job id is 26 characters of base 32.");
+/// Returns the API path of the job that an address names by its id or number.
+fn path_of(id: &str, address: &Uri) -> Result<String, PageError> {
+    if let Some(number) = protocol::numbering::in_path(address.path()) {
+        return Ok(format!("/api/v1/jobs/{number}"));
+    }
+    let detail = "The address needs the job's number without the % sign, or its id of 26 characters.";
+    let unknown = |_| PageError::new(404, "There is no such job", detail);
     id.parse::<protocol::JobId>().map(|id| format!("/api/v1/jobs/{id}")).map_err(unknown)
 }

@@ -2,6 +2,7 @@
 
 use api_types::Job;
 use axum::extract::{Path, Request, State};
+use axum::http::Uri;
 use serde_json::json;
 
 use super::path_of;
@@ -14,10 +15,13 @@ use crate::text;
 pub(super) const CANCEL_TEXT: &str = "If it runs, its program is stopped. It can be retried later.";
 
 /// `GET /jobs/{id}/cancel`: asks first.
-pub(crate) async fn confirm(State(api): State<Api>, Path((id, action)): Path<(String, String)>) -> Shown {
-    let path = path_of(&id)?;
-    let back = format!("/jobs/{id}");
-    let job: Job = api.get(&format!("{path}?stale=1")).await?;
+pub(crate) async fn confirm(
+    State(api): State<Api>,
+    Path((id, action)): Path<(String, String)>,
+    uri: Uri,
+) -> Shown {
+    let job: Job = api.get(&format!("{}?stale=1", path_of(&id, &uri)?)).await?;
+    let back = format!("/jobs/{}", job.id);
     if action != "cancel" || job.has_ended() {
         return redirect(&back);
     }
@@ -36,9 +40,9 @@ pub(crate) async fn act(
         let detail = "A job can be cancelled, retried, held and released.";
         return Err(PageError::new(404, "There is no such page", detail));
     }
+    let path = path_of(&id, request.uri())?;
     let button: Button = form::read(request).await.unwrap_or_default();
-    let job: Job =
-        api.post(&format!("{}/{action}", path_of(&id)?), form::key(&button.key), &json!({})).await?;
+    let job: Job = api.post(&format!("{path}/{action}"), form::key(&button.key), &json!({})).await?;
     let page = format!("/jobs/{}", job.id);
     if matches!(action.as_str(), "retry" | "resubmit") {
         return frame::accepted(&api, &job, &page).await;

@@ -6,6 +6,7 @@ pub(crate) mod dependents;
 pub(crate) mod failures;
 pub(crate) mod job;
 mod loss_causes;
+pub(crate) mod numbers;
 pub(crate) mod output;
 mod python_calls;
 pub(crate) mod retry;
@@ -38,14 +39,7 @@ pub(super) async fn list(context: ApiContext, call: Call) -> Reply {
     let mut filter = read_filter(&call)?;
     let limit = call.number("limit")?.map_or(PAGE_JOBS_DEFAULT, |limit| limit as usize);
     let below = call.get("after").map(read_cursor).transpose()?;
-    let mut view = list_view(&context, &call).await?;
-    let next_number = view.ledger.numbering().number(view.ledger.last_order() + 1);
-    if filter.numbers.last().is_some_and(|last| Some(*last) >= next_number) {
-        // Another node may have accepted that job a moment ago. As for an id, only a majority can tell that it does not exist.
-        let detail = "this node does not know a job with such a number, and cannot reach a majority";
-        view =
-            context.majority_view(std::time::Duration::from_millis(limits::WRITE_TIMEOUT_MS), detail).await?;
-    }
+    let view = numbers::view_for(&context, list_view(&context, &call).await?, &filter).await?;
     complete_filter(&mut filter, call.get("node"), &view.ledger)?;
     let history = context.node.handle.history.now();
     let is_complete = history.as_ref().is_none_or(History::is_complete);

@@ -153,6 +153,9 @@ async fn answer(
     };
     let (head, body) = request.into_parts();
     let mut call = Call::read(route, head, path)?;
+    if need == Need::Ledger && route.path.starts_with("/api/v1/jobs/{id}") && call.id().is_err() {
+        Box::pin(jobs::numbers::replace_in_path(&context, &mut call)).await?;
+    }
     if call.caller().scope().is_some() && need == Need::Ledger {
         Box::pin(owners::check_scope(&context, &mut call)).await?;
     }

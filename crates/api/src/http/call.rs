@@ -93,7 +93,9 @@ impl Call {
 
     /// Replaces it.
     pub(crate) fn set_name(&mut self, name: String) {
-        self.path = vec![name];
+        if let Some(first) = self.path.first_mut() {
+            *first = name;
+        }
     }
 
     /// The last value in the path.

@@ -20,7 +20,22 @@ const SKIPPED_PER_MS: u64 = 10;
 /// Reads `%42`.
 #[must_use]
 pub fn parse(text: &str) -> Option<u64> {
-    text.strip_prefix('%').filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?.parse().ok()
+    of_digits(text.strip_prefix('%')?)
+}
+
+/// Reads the number in a path such as `/jobs/42/output`, as it was sent. `%2542` is `%42` with its sign encoded. A bare `%` is not
+/// taken, because `%312` is also the encoding of `12`.
+#[must_use]
+pub fn in_path(path: &str) -> Option<u64> {
+    let word = path.split_once("/jobs/")?.1.split('/').next()?;
+    if word.parse::<crate::JobId>().is_ok() {
+        return None;
+    }
+    of_digits(word.strip_prefix("%25").unwrap_or(word))
+}
+
+fn of_digits(text: &str) -> Option<u64> {
+    text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 /// The first job of a range of consecutive numbers.
@@ -67,6 +82,13 @@ impl JobNumbering {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_path_has_a_number_without_a_bare_sign() {
+        let number = |word: &str| in_path(&alloc::format!("/api/v1/jobs/{word}/files/jobs/7"));
+        assert_eq!(["42", "%2542"].map(number), [Some(42); 2]);
+        assert_eq!(["%42", "%312", "%25", "+4", "", "00000000000000000000000042"].map(number), [None; 6]);
+    }
 
     #[test]
     fn a_skipped_number_names_no_job() {
