@@ -17,7 +17,6 @@ use crate::commands::jobs::{batch, exec, job, output, retry, run, submit, wait, 
 use crate::commands::people::{accounts, invite, secret};
 use crate::requests::client::{Client, ClientFlags, block_on};
 use crate::selection;
-use crate::submission::job_flags::JobFlags;
 use crate::terminal::exit::{Exit, Outcome};
 use crate::terminal::{interrupt, notes};
 
@@ -25,7 +24,7 @@ use crate::terminal::{interrupt, notes};
 #[derive(Debug, Subcommand)]
 pub enum ClientCommand {
     /// Run a job, print its output and exit with its exit code
-    Run(JobFlags),
+    Run(run::RunFlags),
     /// Run a command as typed, in the current folder
     Exec(exec::ExecFlags),
     /// Submit a job and print its id
@@ -124,8 +123,11 @@ pub struct NodeName {
 
 /// Runs a subcommand. It blocks, so that the program does not compile its future once more.
 pub fn run(command: ClientCommand, common: ClientFlags) -> Outcome {
-    if matches!(command, ClientCommand::Run(_) | ClientCommand::Exec(_) | ClientCommand::Pipeline(_)) {
-        interrupt::report_termination();
+    match &command {
+        ClientCommand::Run(flags) => flags.on_interrupt.watch(&common),
+        ClientCommand::Exec(flags) => flags.on_interrupt.watch(&common),
+        ClientCommand::Pipeline(_) => interrupt::report_termination(None),
+        _ => {}
     }
     let shows_nodes = matches!(command, ClientCommand::Status(_) | ClientCommand::Nodes);
     let servers = common.server.clone();
@@ -152,7 +154,7 @@ pub fn with_client(
 
 async fn run_with(client: &Client, command: ClientCommand, servers: Vec<String>) -> Outcome {
     match command {
-        ClientCommand::Run(flags) => run::run(client, &flags.or_command()).await,
+        ClientCommand::Run(flags) => run::run(client, &flags.job.or_command()).await,
         ClientCommand::Exec(flags) => exec::run(client, flags).await,
         ClientCommand::Submit(flags) => submit::run(client, flags).await,
         ClientCommand::Jobs(flags) => jobs::list(client, flags).await,

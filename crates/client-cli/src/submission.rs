@@ -8,6 +8,7 @@ pub mod files;
 pub(crate) mod items;
 pub(crate) mod job_flags;
 pub(crate) mod job_options;
+pub mod on_interrupt;
 pub(crate) mod packages;
 pub mod script_name;
 pub(crate) mod shell_text;

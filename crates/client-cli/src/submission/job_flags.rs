@@ -18,7 +18,7 @@ use crate::submission::files::{inputs, read_script};
 use crate::submission::job_options::JobOptions;
 use crate::submission::start_times::start_notice;
 use crate::submission::stdin::{self, Source};
-use crate::submission::{client_fields, environment, script_name, shell_text};
+use crate::submission::{client_fields, environment, on_interrupt, script_name, shell_text};
 use crate::terminal::exit::Failure;
 use crate::terminal::{notes, output, warnings};
 
@@ -27,7 +27,7 @@ const STDIN_CLASSES: [&str; 2] = ["sh", "python"];
 
 /// A job, as it is typed.
 #[derive(Debug, Args)]
-pub struct JobFlags {
+pub(crate) struct JobFlags {
     /// Class of the job: sh, python, echo, sleep, burn, hash, or one that a node defines [default: run the command after `--`]
     #[arg(required_unless_present = "arguments", default_value = "", hide_default_value = true)]
     pub(crate) class: String,
@@ -72,7 +72,7 @@ pub(crate) async fn submit(
     environment::warn_if_ignored(&body, body.payload.as_deref(), flags.options.files.allows_here());
     // Only `run` and `exec` print these notices, and only they pass on the output.
     body.whole_output = notice == StdinNotice::Print;
-    let job: Answer<Job> = flags.send(client, "/api/v1/jobs", to_json(&body), None).await?;
+    let job = on_interrupt::track(flags.send(client, "/api/v1/jobs", to_json(&body), None)).await?;
     flags.print_warnings(&job.warnings, job.warning.as_ref());
     if job.answered_by.is_some() {
         crate::submission::files::guards::warn_of_cached_link();

@@ -31,7 +31,7 @@ fn joined(words: &[String]) -> String {
     words.iter().map(|word| format!(" {}", output::safe(&output::quoted(word)))).collect()
 }
 
-fn set_advice(advice: Option<String>) {
+pub(crate) fn set_advice(advice: Option<String>) {
     *ADVICE.lock().unwrap_or_else(PoisonError::into_inner) = advice;
 }
 
@@ -96,26 +96,41 @@ pub async fn until_ctrl_c(work: impl Future<Output = Outcome>) -> Outcome {
     }
 }
 
-/// Names the job before SIGTERM ends the process, as `timeout` and CI systems send it. Must be called while there is only one thread.
-/// The signal is blocked and not handled, so that it is still the cause of the end that the caller sees.
-pub(crate) fn report_termination() {
-    let signals = SigSet::from(Signal::SIGTERM);
+/// Names the job before SIGTERM ends the process, as `timeout` and CI systems send it. With `cancel`, calls that first, also for
+/// Ctrl-C. Must be called while there is only one thread.
+/// The signals are blocked and not handled, so that SIGTERM is still the cause of the end that the caller sees.
+pub(crate) fn report_termination(cancel: Option<Box<dyn FnOnce() + Send>>) {
+    let mut signals = SigSet::from(Signal::SIGTERM);
+    if cancel.is_some() {
+        signals.add(Signal::SIGINT);
+    }
     let report = move || {
-        if signals.wait().is_ok() {
-            let (printed, is_printed) = mpsc::sync_channel(1);
-            // Without a thread the sender is dropped, and the wait ends at once.
-            let _ = std::thread::Builder::new().spawn(move || {
-                notes::print_kept();
-                output::print_notice(&format!("understudy: {}", message("terminated")));
-                printed.send(())
-            });
-            let _ = is_printed.recv_timeout(PRINT_TIMEOUT);
+        if let Ok(signal) = signals.wait() {
+            if let Some(cancel) = cancel {
+                cancel();
+            }
+            if signal == Signal::SIGINT {
+                print_end("interrupted");
+                std::process::exit(Exit::Interrupted.code().into());
+            }
+            print_end("terminated");
         }
-        let _ = signals.thread_unblock().and_then(|()| raise(Signal::SIGTERM));
+        let _ = SigSet::from(Signal::SIGTERM).thread_unblock().and_then(|()| raise(Signal::SIGTERM));
     };
     if signals.thread_block().is_ok() && std::thread::Builder::new().spawn(report).is_err() {
         let _ = signals.thread_unblock();
     }
+}
+
+fn print_end(cause: &'static str) {
+    let (printed, is_printed) = mpsc::sync_channel(1);
+    // Without a thread the sender is dropped, and the wait ends at once.
+    let _ = std::thread::Builder::new().spawn(move || {
+        notes::print_kept();
+        output::print_notice(&format!("understudy: {}", message(cause)));
+        printed.send(())
+    });
+    let _ = is_printed.recv_timeout(PRINT_TIMEOUT);
 }
 
 #[cfg(test)]

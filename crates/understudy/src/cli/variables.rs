@@ -20,8 +20,13 @@ const OF_JOBS: [&str; 8] = [
     "UNDERSTUDY_DIR",
 ];
 /// No server reads these variables, so a similar name, such as `UNDERSTUDY_PROD`, is no reason to refuse its start.
-const OF_CLIENTS: [&str; 4] =
-    [client_cli::warnings::VARIABLE, "UNDERSTUDY_PROXY", "UNDERSTUDY_LOGIN", "UNDERSTUDY_INVITATION"];
+const OF_CLIENTS: [&str; 5] = [
+    client_cli::warnings::VARIABLE,
+    client_cli::submission::on_interrupt::VARIABLE,
+    "UNDERSTUDY_PROXY",
+    "UNDERSTUDY_LOGIN",
+    "UNDERSTUDY_INVITATION",
+];
 
 /// Refuses a variable that is similar to a known one, as a probable typing error. Other unknown variables are ignored, because
 /// platforms add variables with the service's name to every container.

@@ -6,6 +6,7 @@ use crate::commands::jobs::run;
 use crate::requests::client::Client;
 use crate::submission::job_flags::JobFlags;
 use crate::submission::job_options::JobOptions;
+use crate::submission::on_interrupt::InterruptFlags;
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output;
 
@@ -15,6 +16,8 @@ pub struct ExecFlags {
     /// Command and its arguments; flags for exec come before it
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
     command: Vec<String>,
+    #[command(flatten)]
+    pub(crate) on_interrupt: InterruptFlags,
     #[command(flatten)]
     options: JobOptions,
 }

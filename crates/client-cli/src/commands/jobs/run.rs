@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use api_types::{Job, Why};
+use clap::Args;
 use protocol::JobId;
 use protocol::WarningCode;
 use protocol::why::WhyCode;
@@ -17,6 +18,7 @@ use crate::results::missing_file::MissingFile;
 use crate::results::target::{ResultFiles, Target};
 use crate::results::{follow, whole_output};
 use crate::submission::job_flags::{JobFlags, StdinNotice, print_start, submit};
+use crate::submission::on_interrupt::{self, InterruptFlags};
 use crate::terminal::exit::Outcome;
 use crate::terminal::{interrupt, notes, output, warnings};
 
@@ -27,6 +29,15 @@ const FILE_REASON_EVERY: Duration = Duration::from_secs(5);
 const FILE_REASONS: [WhyCode; 3] = [WhyCode::FileMissing, WhyCode::FileNoRoom, WhyCode::ResultNoRoom];
 /// Time between two questions whether the node of a job installs its packages.
 const INSTALLING_EVERY: Duration = Duration::from_secs(2);
+
+/// A job to run.
+#[derive(Debug, Args)]
+pub struct RunFlags {
+    #[command(flatten)]
+    pub(crate) on_interrupt: InterruptFlags,
+    #[command(flatten)]
+    pub(crate) job: JobFlags,
+}
 
 /// Runs a job like a local program.
 pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
@@ -54,6 +65,7 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
         never = print_installing(client, id), if submitted.packages.is_some() => match never {},
     };
     let ended = ended?.unwrap_or(submitted);
+    on_interrupt::finish().await;
     interrupt::has_ended(id);
     if !ended.has_succeeded() {
         // The id comes before what the job has printed.
