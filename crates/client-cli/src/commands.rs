@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 
 use crate::commands::change::{Change, ChangeFlags, PriorityFlags};
 use crate::commands::cluster::{alert, disk, drain, logs, nodes, restart, say, status, top, usage, verify};
+pub use crate::commands::jobs::output::values_hint;
 use crate::commands::jobs::{batch, exec, job, output, retry, run, submit, wait, webhook};
 use crate::commands::people::{accounts, invite, secret};
 use crate::requests::client::{Client, ClientFlags, block_on};

@@ -111,12 +111,15 @@ fn parse_in_full(typed: &[OsString]) -> clap::error::Result<ArgMatches> {
     command.try_get_matches_from(words)
 }
 
-/// The hint for users who typed a flag of GNU parallel, or a whole command after `run sh` or `run python`.
+/// The hint for users who typed a flag of GNU parallel, `--values FILE`, or a whole command after `run sh` or `run python`.
 fn command_hint(error: &clap::Error, typed: &[String]) -> Option<String> {
     if error.get(ContextKind::InvalidArg).is_some_and(|flag| flag.to_string() == "--colsep") {
         let hint = "\nfor columns, begin the file with a line of their names, add --header, and write {NAME} for a cell; \
                     commas, semicolons and tabs are recognised";
         return Some(hint.to_string());
+    }
+    if error.kind() == ErrorKind::ArgumentConflict {
+        return client_cli::commands::values_hint(typed);
     }
     let [verb, class, rest @ ..] = typed else { return None };
     let is_python = class == "python" && rest.first().is_some_and(|file| file.ends_with(".py"));

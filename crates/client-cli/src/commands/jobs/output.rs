@@ -13,7 +13,8 @@ use clap::Args;
 use crate::requests::client::Client;
 use crate::results::items::Items;
 use crate::selection::{Purpose, SelectionFlags};
-use crate::terminal::exit::{Failure, Outcome};
+use crate::terminal::exit::{Exit, Failure, Outcome};
+use crate::terminal::output::{quoted, safe};
 
 /// Jobs whose output is wanted.
 #[derive(Debug, Args)]
@@ -63,6 +64,13 @@ fn separator(text: &str) -> Result<char, String> {
     }
 }
 
+/// The line to add to a refusal if a word follows `--values`. That word is taken for a job, because the file is optional.
+pub fn values_hint(typed: &[String]) -> Option<String> {
+    let pair = typed.windows(2).find(|pair| pair[0] == "--values" && !pair[1].starts_with('-'))?;
+    let flag = quoted(&format!("--values={}", pair[1]));
+    Some(format!("\n  to read the values from a file, write it without a blank: {}", safe(&flag)))
+}
+
 /// Prints or writes the results.
 pub(crate) async fn run(client: &Client, flags: OutputFlags) -> Outcome {
     let OutputFlags { follow, stderr, attempt, results: flags, jobs } = flags;
@@ -73,7 +81,15 @@ pub(crate) async fn run(client: &Client, flags: OutputFlags) -> Outcome {
     if flags.csv && client.json {
         return Err(Failure::usage("--csv and --json are two forms of the output: choose one"));
     }
-    let mut items = Items::of(client, &jobs.resolve(client, Purpose::Read).await?, follow).await?;
+    let selection = jobs.resolve(client, Purpose::Read).await.map_err(|mut failure| {
+        let typed: Vec<String> =
+            std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+        if matches!(failure.exit, Exit::Error | Exit::Usage) {
+            failure.message += &values_hint(&typed).unwrap_or_default();
+        }
+        failure
+    })?;
+    let mut items = Items::of(client, &selection, follow).await?;
     (items.output, items.follow) = (ItemOutput::Whole, follow);
     items.values = flags.values.as_deref().map(ValueSource::named);
     match &flags.files {
