@@ -46,6 +46,27 @@ async fn a_number_names_a_job_for_those_who_may_see_it() {
 }
 
 #[tokio::test]
+async fn a_number_works_in_addresses() {
+    let (team, ops) = team().await;
+    let anna = Visitor::with_token(&team.node(2), "anna");
+    let job = json!({"class": "sh", "payload": "echo kept >out", "outputs": ["out"]});
+    let first = ops.may("POST", "/jobs?wait=30s", job).await;
+    let held = anna.may("POST", "/jobs", json!({"class": "echo", "held": true})).await;
+    for word in ["1", "%251"] {
+        assert_eq!(ops.may("GET", &format!("/jobs/{word}"), Value::Null).await["id"], first["id"]);
+        assert!(ops.page(&format!("/jobs/{word}")).await.contains(id(&first)));
+    }
+    assert_eq!(ops.page("/api/v1/jobs/1/files/out").await, "kept\n");
+    let hidden = anna.send("GET", "/api/v1/jobs/1", Value::Null).await;
+    assert_eq!((hidden.0, &hidden), (404, &anna.send("GET", "/api/v1/jobs/99", Value::Null).await));
+    // This is the encoding of 2, but whoever types it means the job %32.
+    let (status, refusal) = ops.send("POST", "/api/v1/jobs/%32/cancel", Value::Null).await;
+    assert!(status == 400 && refusal.to_string().contains("without the % sign"), "{refusal}");
+    assert_eq!(ops.form("/jobs/%32/cancel", "").await, 404);
+    assert_eq!(anna.may("POST", "/jobs/2/release", Value::Null).await["id"], held["id"]);
+}
+
+#[tokio::test]
 async fn digits_that_are_the_number_of_one_job_and_end_the_id_of_another_are_refused() {
     let (team, ops) = team().await;
     // Each last character occurs once among 32 consecutive ids.

@@ -58,6 +58,10 @@ async fn jobs_and_chunks_have_the_values_of_their_newest_success_in_every_view()
             // With such a filter, the command reads the jobs one by one.
             assert_eq!(csv(&format!("--values={file} --class sh")), download, "{flags}");
         }
+        for jobs in ["--batch $(cat batch)", "$(cat batch)"] {
+            let (code, _, said) = shell.run(&format!("u output {jobs} --csv --values r.json"));
+            assert!(code != Some(0) && said.contains("--values=r.json"), "{said}");
+        }
         assert!(csv("").starts_with("i,output,state,exit_code,seconds,error,id\n"));
     }
     shell.fails("u output $(cat batch) --csv --values=r.json", 0, "item 1, the result has no file r.json");

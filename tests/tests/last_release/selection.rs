@@ -82,7 +82,7 @@ const CHANGES: [&str; 58] = [
     "priority 2 --batch waiting --json",
     "n:priority 1 --batch others",
     "priority 3 $good",
-    "priority 3 unknown",
+    "priority 3 %999",
     "requeue $runs",
     "requeue $waits $good",
     "requeue $running",
