@@ -87,7 +87,7 @@ async fn commands_prefer_what_the_token_owns_and_find_the_schedules_of_who_has_l
     );
     let own = typed("ops", "submit echo later");
     assert!(typed("ops", "job latest").contains(&own));
-    names_select_jobs_only_for_reading(&team);
+    names_select_own_jobs_first(&team);
     others_cannot_change_what_a_schedule_or_latest_means(&team);
 }
 
@@ -128,7 +128,7 @@ fn others_cannot_change_what_a_schedule_or_latest_means(team: &Team) {
     shell("anna", "exits 2 wait flow");
 }
 
-fn names_select_jobs_only_for_reading(team: &Team) {
+fn names_select_own_jobs_first(team: &Team) {
     team.shell("jiří", "understudy submit echo other --name twice");
     let script = r#"
         seq 3 | understudy submit --each - --chunk 2 --name items -- test {} != 3 >/dev/null
@@ -147,7 +147,7 @@ fn names_select_jobs_only_for_reading(team: &Team) {
         exits 3 wait nightly-dump
         exits 0 why nightly-dump; grep -q failed said
         test $(understudy jobs items | wc -l) = 3
-        exits 1 cancel items; grep -qE -e '--batch [0-9A-Z]{26}' said
+        exits 1 cancel items; grep -q 'your newest batch' said; grep -q 'has ended already' said
         understudy submit --name items echo single >/dev/null
         exits 2 wait items; grep -qE -e '--batch [0-9A-Z]{26}' said; grep -q -e '--name items' said
     "#;
