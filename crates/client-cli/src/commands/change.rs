@@ -55,7 +55,7 @@ pub(super) struct Change {
     /// Follows the route, except for a batch.
     pub(super) query: &'static str,
     pub(super) body: Option<Value>,
-    /// Those of the jobs that it can change.
+    /// The states in which a job can be changed.
     pub(super) states: &'static [JobState],
     /// What the user is asked, if jobs are of others.
     action: &'static str,
@@ -67,8 +67,9 @@ pub(super) struct Change {
 enum Kind {
     Cancel,
     Retry,
-    /// It prints this for a named job, has no route for batches, and goes on after a refusal: one job that has started must not let
-    /// the others start too. One request takes as many jobs as a batch can have, so that the oldest go first.
+    /// `hold`, `release`, `priority` or `requeue`, with the text that is printed for a changed job.
+    /// These go on after a refusal, so that one job that has started does not let the others start too. They have no route for
+    /// batches, and send a filter in one request, so that the oldest jobs go first.
     Adjust(String),
 }
 
