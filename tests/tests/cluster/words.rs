@@ -228,6 +228,8 @@ async fn a_change_says_what_a_name_means() {
     assert_eq!(said("u submit --after fit echo 4"), "fit means 2 of your 3 jobs with that name: %2 %3\n");
     assert_eq!(said("u cancel fit"), "fit means 2 of your 3 jobs with that name: %2 %3\n");
     assert!(said("! u submit --after fit echo 5").contains("a name only for open jobs"));
+    let refused = said("u run --name once echo 1; ! u cancel once");
+    assert!(refused.contains("\nunderstudy: the job has ended already"), "{refused}");
     said("u submit --name fit --in 1h echo 6; u cancel latest");
     assert!(said("! u retry fit").contains("including the earlier %3"));
 }

@@ -136,7 +136,7 @@ impl Change {
     pub(super) async fn send(&self, client: &Client, jobs: &Selection) -> Outcome {
         let (mut answers, mut exit) = (Vec::new(), Exit::Ok);
         // One job of a name may have ended since it was looked up.
-        let goes_on = jobs.has_named_jobs || (matches!(self.kind, Kind::Adjust(_)) && jobs.is_list);
+        let goes_on = jobs.parts.len() > 1 && (jobs.has_named_jobs || matches!(self.kind, Kind::Adjust(_)));
         // The jobs that run again already, after one that was named before them.
         let mut followers = BTreeMap::new();
         for part in &jobs.parts {
