@@ -16,8 +16,9 @@ mod plan;
 mod runner;
 pub mod supervisor;
 
+pub use executor::accounts::Runners;
 pub use executor::accounts::attempt::HandedRemoteAttempt;
-pub use executor::accounts::{Runners, account_name};
+pub use executor::accounts::lookup::{MemberLookup, account_name};
 pub use executor::allocation::Allocation;
 pub use executor::load::LoadMeter;
 pub use executor::secrets::SecretsKey;

@@ -176,20 +176,22 @@ fn parse_line(line: &str) -> Result<Option<Token>, String> {
 /// What a name must look like.
 pub fn parse_name(word: &str) -> Result<Cow<'_, str>, String> {
     let is_plain = |c: char| c.is_alphanumeric() || "._-@".contains(c);
+    // winbind writes them between a domain and a name.
+    let is_separator = |c: char| "+\\".contains(c);
     // Some marks have no joined form, as in Hindi and Thai.
     let is_mark =
         |c: char| GeneralCategoryGroup::Mark.contains(CodePointMapData::<GeneralCategory>::new().get(c));
     // Stored jobs have plain names as they are written.
-    let name = if word.chars().all(is_plain) {
+    let name = if word.chars().all(|c| is_plain(c) || is_separator(c)) {
         word.into()
     } else {
         ComposingNormalizerBorrowed::new_nfc().normalize(word)
     };
     if name.len() > NAME_BYTES
         || !name.starts_with(is_plain)
-        || !name.chars().all(|c| is_plain(c) || is_mark(c))
+        || !name.chars().all(|c| is_plain(c) || is_separator(c) || is_mark(c))
     {
-        return Err(format!("a name has up to {NAME_BYTES} bytes of letters, digits and . _ - @"));
+        return Err(format!("a name has up to {NAME_BYTES} bytes of letters, digits and . _ - @ + \\"));
     }
     Ok(name)
 }

@@ -6,9 +6,10 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use executor::starter::Member;
+use executor::MemberLookup;
+use executor::starter::{Member, NoMember};
 use http_service::account_login::{AccountLogin, LOGIN_SOCKET, LoginAnswer};
 use protocol::accounts::GUEST;
 use tokio::io::AsyncWriteExt as _;
@@ -19,9 +20,7 @@ use tokio::time::{sleep, timeout};
 use crate::handle::NodeContext;
 use crate::settings::Settings;
 
-/// How long the answer holds whether an account is a member.
-const LOOKUP_VALID: Duration = Duration::from_secs(10);
-/// Most clients of one account that wait for that answer. Further ones are closed, and try again.
+/// Most clients of one account that wait for its lookup. Further ones are closed, and try again.
 const WAITING_CLIENTS: usize = 32;
 /// Most clients in all, and most accounts that are remembered.
 const MAX_CLIENTS: usize = 256;
@@ -33,8 +32,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const BIND_PAUSE: Duration = Duration::from_secs(2);
 
-/// The name of a member, or why an account is none, with the time of that answer.
-type Lookup = Mutex<Option<(Result<String, String>, Instant)>>;
+type Lookup = Mutex<MemberLookup>;
 
 /// Serves the socket as long as the process runs. Returns at once on a node without accounts.
 pub(crate) async fn serve(context: NodeContext) {
@@ -104,30 +102,27 @@ async fn answer(
     uid: u32,
     lookup: &Lookup,
 ) -> io::Result<()> {
-    let mut known = lookup.lock().await;
-    let found = match known.clone().filter(|(_, at)| at.elapsed() < LOOKUP_VALID) {
-        Some((found, _)) => found,
-        None => {
-            let found = executor::on_own_thread(move || member_name(&group, uid)).await?;
-            known.insert((found, Instant::now())).0.clone()
-        }
-    };
-    drop(known);
+    let found = lookup.lock().await.get(move || member_with(&group, uid)).await;
     let answer = match found {
-        Ok(name) => LoginAnswer::Login(login(context, name).await?),
-        Err(why) => LoginAnswer::Refused(why),
+        Ok(member) => LoginAnswer::Login(login(context, member.name).await?),
+        Err(_) if uid == 0 => LoginAnswer::Refused("root does not log in by its account".into()),
+        Err(NoMember::Outside { name, group }) => {
+            LoginAnswer::Refused(format!("the account {name} is not a member of the group {group}"))
+        }
+        Err(lacks) => LoginAnswer::Refused(format!("this machine lacks {lacks}")),
     };
     timeout(WRITE_TIMEOUT, client.write_all(&serde_json::to_vec(&answer)?)).await?
 }
 
-fn member_name(group: &str, uid: u32) -> Result<String, String> {
-    let name = executor::account_name(uid).ok_or_else(|| format!("the uid {uid} has no account"))?;
-    match Member::named(group, &name) {
-        // Anybody who reaches a ZeroMQ port may be the guest.
-        Ok(member) if member.uid == uid && name != GUEST => Ok(name),
-        _ if uid == 0 => Err("root does not log in by its account".into()),
-        _ => Err(format!("the account {name} is not a member of the group {group}")),
+fn member_with(group: &str, uid: u32) -> Result<Member, NoMember> {
+    let missing = || NoMember::Refused(format!("an account of its own for the uid {uid}"));
+    let name = executor::account_name(uid)?.ok_or_else(missing)?;
+    // Anybody who reaches a ZeroMQ port may be the guest.
+    if name == GUEST {
+        return Err(NoMember::Outside { name, group: group.into() });
     }
+    let member = Member::named(group, &name)?;
+    if member.uid == uid { Ok(member) } else { Err(missing()) }
 }
 
 async fn login(context: &NodeContext, name: String) -> io::Result<AccountLogin> {

@@ -9,11 +9,12 @@ pub(crate) mod attempt;
 mod connection;
 mod ends;
 mod files;
+pub(crate) mod lookup;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -21,13 +22,16 @@ use tokio::sync::watch;
 
 use self::connection::Connection;
 pub(super) use self::ends::checked_answer;
-use crate::os::starter::{self, Member};
+use self::lookup::{MemberLookup, account_name};
+use crate::os::starter::{self, Member, NoMember};
 use crate::runner::process::messages::{self, MessageReader, Setup, Task};
 use crate::runner::settings::{AccountSettings, ExecutorSettings};
 use crate::runner::shares::threads::on_own_thread;
 
-/// How long the answer holds whether an account may run jobs, and with which groups.
-const LOOKUP_VALID: Duration = Duration::from_secs(10);
+/// How long it holds that the starter has refused an account.
+const REFUSAL_VALID: Duration = Duration::from_secs(10);
+/// Time between two looks at the idle runners.
+const RETIRE_INTERVAL: Duration = Duration::from_secs(5);
 /// A runner without tasks retires after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest wait for a runner to check what it lacks, or to remove its environments.
@@ -51,11 +55,42 @@ pub struct Runners {
 
 #[derive(Debug)]
 struct AccountState {
-    /// The account, or why it has no runner.
-    found: Result<Member, NoRunner>,
-    found_at: Option<Instant>,
+    lookup: MemberLookup,
+    /// What `connection` or `refusal` is based on.
+    basis: Option<Basis>,
     connection: Option<Arc<Connection>>,
+    /// Why the starter has given it no runner, and when.
+    refusal: Option<(NoRunner, Instant)>,
     used_at: Instant,
+}
+
+/// What the starter's decision depends on. Only root can read when an account expires, so the node asks again when that may have changed.
+#[derive(Debug, PartialEq, Eq)]
+struct Basis {
+    member: Member,
+    day: u64,
+    shadow_changed: Option<SystemTime>,
+}
+
+impl AccountState {
+    fn new() -> Self {
+        let lookup = MemberLookup::default();
+        Self { lookup, basis: None, connection: None, refusal: None, used_at: Instant::now() }
+    }
+
+    /// Retires the runner if the account has changed. May be cancelled.
+    async fn refresh(&mut self, settings: &AccountSettings, account: &str) -> Result<(), NoMember> {
+        let (find, group, name) = (settings.find_member, settings.group.clone(), account.to_owned());
+        let found = self.lookup.get(move || find(&group, &name)).await;
+        let shadow_changed = std::fs::metadata("/etc/shadow").and_then(|file| file.modified()).ok();
+        let basis = found.clone().ok().map(|member| Basis { member, day: starter::today(), shadow_changed });
+        if basis != self.basis {
+            self.basis = basis;
+            self.connection = None;
+            self.refusal = None;
+        }
+        found.map(drop)
+    }
 }
 
 /// What the node lacks to start a runner.
@@ -109,23 +144,17 @@ impl Runners {
     /// The present runner of an account. Starts one if there is none. May be cancelled.
     async fn connection(self: &Arc<Self>, account: &str) -> Result<Arc<Connection>, NoRunner> {
         let settings = self.settings.as_ref().ok_or_else(|| NoRunner::ForAll("accounts".into()))?;
-        let new = || {
-            let found = Err(NoRunner::ForAccount(String::new()));
-            let state = AccountState { found, found_at: None, connection: None, used_at: Instant::now() };
-            Arc::new(tokio::sync::Mutex::new(state))
+        let shared = {
+            let mut accounts = self.accounts.lock();
+            let new = || Arc::new(tokio::sync::Mutex::new(AccountState::new()));
+            Arc::clone(accounts.entry(account.to_owned()).or_insert_with(new))
         };
-        let shared = Arc::clone(self.accounts.lock().entry(account.to_owned()).or_insert_with(new));
         let mut state = shared.lock().await;
         state.used_at = Instant::now();
-        if state.found_at.is_none_or(|at| at.elapsed() >= LOOKUP_VALID) {
-            let found = look_up(settings, account.to_owned()).await.map_err(NoRunner::ForAccount);
-            if found.as_ref().ok() != state.found.as_ref().ok() {
-                state.connection = None;
-            }
-            state.found = found;
-            state.found_at = Some(Instant::now());
-        }
-        if let Err(why) = &state.found {
+        state.refresh(settings, account).await.map_err(|why| NoRunner::ForAccount(why.to_string()))?;
+        if let Some((why, at)) = &state.refusal
+            && at.elapsed() < REFUSAL_VALID
+        {
             return Err(why.clone());
         }
         if let Some(connection) = state.connection.clone().filter(|connection| connection.is_usable()) {
@@ -134,8 +163,7 @@ impl Runners {
         let opened = Connection::open(self, &settings.starter, account).await;
         state.connection = opened.as_ref().ok().cloned();
         if let Err(why @ NoRunner::ForAccount(_)) = &opened {
-            state.found = Err(why.clone());
-            state.found_at = Some(Instant::now());
+            state.refusal = Some((why.clone(), Instant::now()));
         }
         opened
     }
@@ -190,31 +218,18 @@ impl Runners {
     }
 }
 
-async fn look_up(settings: &AccountSettings, account: String) -> Result<Member, String> {
-    let (find, group) = (settings.find_member, settings.group.clone());
-    let found = on_own_thread(move || find(&group, &account)).await;
-    found.map_err(|error| format!("a thread ({error})"))?
-}
-
-/// The name of the account with this uid. Blocks.
-#[must_use]
-pub fn account_name(uid: u32) -> Option<String> {
-    let entry = starter::look_up(&["getent", "passwd", &uid.to_string()])?;
-    entry.split(':').next().map(String::from)
-}
-
 fn names_of_folders() -> Vec<String> {
     let mut names = Vec::new();
     for entry in std::fs::read_dir(starter::FOLDERS).into_iter().flatten().flatten() {
         let uid = entry.file_name().to_str().and_then(|uid| uid.parse().ok());
-        names.extend(uid.and_then(account_name));
+        names.extend(uid.and_then(|uid| account_name(uid).ok()?));
     }
     names
 }
 
 async fn retire_idle(runners: Weak<Runners>) {
     loop {
-        tokio::time::sleep(LOOKUP_VALID).await;
+        tokio::time::sleep(RETIRE_INTERVAL).await;
         let Some(runners) = runners.upgrade() else { return };
         runners.accounts.lock().retain(|account, shared| {
             let is_asked = Arc::strong_count(shared) > 1;
@@ -224,7 +239,18 @@ async fn retire_idle(runners: Weak<Runners>) {
             if is_asked || has_tasks || !runners.hung_of(account).is_empty() {
                 state.used_at = Instant::now();
             }
+            // The idle runner of a former member would make `userdel` fail.
+            if !is_asked && !has_tasks && state.connection.is_some() {
+                tokio::spawn(refresh_idle(Arc::clone(&runners), account.clone(), Arc::downgrade(shared)));
+            }
             state.used_at.elapsed() < IDLE_TIMEOUT
         });
+    }
+}
+
+async fn refresh_idle(runners: Arc<Runners>, account: String, state: Weak<tokio::sync::Mutex<AccountState>>) {
+    if let (Some(settings), Some(state)) = (&runners.settings, state.upgrade()) {
+        // The next job learns the reason.
+        let _ = state.lock().await.refresh(settings, &account).await;
     }
 }

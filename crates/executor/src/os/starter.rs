@@ -24,6 +24,8 @@ use nix::sys::signalfd::SignalFd;
 use protocol::accounts::GUEST;
 use rustix::process::{Pid, WaitOptions, kill_process, wait};
 
+use self::NoMember::Refused;
+
 /// The first argument of this program, and of the one that it starts.
 pub const STARTER: &str = "starter";
 /// See [`STARTER`].
@@ -35,6 +37,10 @@ const NODE: &str = "understudy";
 /// Where `getent`, `id` and `setpriv` are looked for.
 const PATH: &str = "/usr/bin:/bin";
 const NAME_BYTES: usize = 64;
+/// How a refusal for an expired account begins.
+pub(crate) const EXPIRED: &str = "an account that has not expired";
+/// Longest time of one lookup, in seconds. A directory service may take several to list a large group.
+const LOOKUP_TIMEOUT_S: &str = "15";
 /// Time for the runner and its supervisors to end their programs and containers, and then for what is killed to go.
 const GRACE: Duration = Duration::from_secs(8);
 const KILL_TIMEOUT: Duration = Duration::from_secs(4);
@@ -54,97 +60,152 @@ pub struct Member {
     pub groups: Vec<String>,
 }
 
+/// Why a name gets no runner. Each text is what the machine lacks.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoMember {
+    /// The account is not in the group.
+    #[error("a member named {name} in the group {group}")]
+    Outside {
+        /// The account.
+        name: String,
+        /// The group.
+        group: String,
+    },
+    /// Any other "no".
+    #[error("{0}")]
+    Refused(String),
+    /// This command has failed or timed out, so the account may be a member.
+    #[error("an answer from its directory service to `{0}`")]
+    NoAnswer(String),
+}
+
 impl Member {
-    /// Finds a member of `group`, or the guest, by its name. Blocks for up to 20 s.
+    /// Finds a member of `group`, or the guest, by its name. Blocks. Only root learns that an account has expired.
     ///
     /// # Errors
-    /// What the machine lacks to run jobs under this name.
-    pub fn named(group: &str, name: &str) -> Result<Self, String> {
-        let is_plain = |letter: char| letter.is_alphanumeric() || "._-@".contains(letter);
-        let missing = || format!("an account named {name:?}");
-        if name.len() > NAME_BYTES || !name.chars().all(is_plain) {
-            return Err(missing());
+    /// [`NoMember`].
+    pub fn named(group: &str, name: &str) -> Result<Self, NoMember> {
+        let is_plain = name.chars().all(|letter| letter.is_alphanumeric() || "._-@+\\".contains(letter));
+        // `getent` would take digits for a uid, and a leading sign too.
+        let is_number = name.trim_start_matches(['+', '-']).chars().all(|letter| letter.is_ascii_digit());
+        if name.len() > NAME_BYTES || !is_plain || is_number {
+            let rule = format!("up to {NAME_BYTES} bytes of letters, digits and . _ - @ + \\");
+            return Err(Refused(format!(
+                "support for the name {name:?}: it needs {rule}, and not only digits"
+            )));
         }
-        let entry = look_up(&["getent", "passwd", "--", name]).ok_or_else(missing)?;
-        let [found, _, uid, gid, _, home, _] = entry.split(':').collect::<Vec<_>>()[..] else {
-            return Err(missing());
-        };
-        // `getent` also takes numbers, and a directory service other spellings.
-        let (true, Ok(uid), Ok(gid)) = (found == name, uid.parse::<u32>(), gid.parse::<u32>()) else {
-            return Err(missing());
-        };
+        let missing = || Refused(format!("an account named {name:?}"));
+        let [found, _, uid, gid, _, home, _] = &entry("passwd", name)?[..] else { return Err(missing()) };
+        if found != name {
+            return Err(Refused(format!("an account named {name:?}, which it spells {found:?}")));
+        }
+        let (Ok(uid), Ok(gid)) = (uid.parse::<u32>(), gid.parse::<u32>()) else { return Err(missing()) };
         // To `setresuid` and `setresgid`, the highest number means "leave it".
-        if uid == 0 || uid == u32::MAX || gid == u32::MAX || name == NODE || Some(uid) == node_uid() {
-            return Err(format!(
-                "the right to run jobs as {name}, which root and the node's own account never do"
-            ));
+        if uid == 0 || uid == u32::MAX || gid == u32::MAX || name == NODE || Some(uid) == node_uid()? {
+            let why =
+                format!("the right to run jobs as {name}, which root and the node's own account never do");
+            return Err(Refused(why));
         }
-        let groups = look_up(&["id", "-G", "--", name]).ok_or_else(missing)?;
+        let groups = look_up(&["id", "-G", "--", name])?.ok_or_else(missing)?;
         let groups: Vec<String> = groups.split(' ').map(String::from).collect();
-        let entry = look_up(&["getent", "group", "--", group]).unwrap_or_default();
-        let is_member = entry.split(':').nth(2).is_some_and(|gid| groups.iter().any(|own| own == gid));
-        if !is_member && name != GUEST {
-            return Err(format!("a member named {name} in the group {group}"));
+        if name != GUEST && !groups.contains(&group_number(group)?) {
+            return Err(NoMember::Outside { name: name.into(), group: group.into() });
         }
-        Ok(Self { name: name.into(), uid, gid, home: home.into(), groups })
+        Ok(Self { name: name.into(), uid, gid, home: home.clone(), groups })
     }
 }
 
-/// What a program prints that asks the system's name service, which a static program cannot load.
-pub fn look_up(words: &[&str]) -> Option<String> {
-    // Without the whole path, `Command` would fork the node, which takes the longer the more memory it has.
-    let mut command = Command::new("/usr/bin/timeout");
-    command.args(["--signal=KILL", "5"]).args(words).env_clear().env("PATH", PATH).stdin(Stdio::null());
-    let output = command.output().ok().filter(|output| output.status.success())?;
-    Some(String::from_utf8(output.stdout).ok()?.lines().next()?.to_owned())
+/// The number of a group. Blocks.
+///
+/// # Errors
+/// [`NoMember`], also if there is no such group.
+pub fn group_number(group: &str) -> Result<String, NoMember> {
+    let number = entry("group", group)?.get(2).cloned();
+    number.ok_or_else(|| Refused(format!("a group named {group}")))
 }
 
-fn node_uid() -> Option<u32> {
-    look_up(&["id", "-u", NODE])?.parse().ok()
+/// The fields of an entry in a database of the name service. Empty if there is none.
+pub(crate) fn entry(database: &str, key: &str) -> Result<Vec<String>, NoMember> {
+    let Some(line) = look_up(&["getent", database, "--", key])? else { return Ok(Vec::new()) };
+    Ok(line.split(':').map(String::from).collect())
+}
+
+/// The first line of a program that asks the name service, which a static program cannot load. `None` for `getent`'s "not found".
+fn look_up(words: &[&str]) -> Result<Option<String>, NoMember> {
+    // Without the whole path, `Command` would fork the node, which takes the longer the more memory it has.
+    let mut command = Command::new("/usr/bin/timeout");
+    command.args(["--signal=KILL", LOOKUP_TIMEOUT_S]).args(words);
+    command.env_clear().env("PATH", PATH).stdin(Stdio::null());
+    let no_answer = || NoMember::NoAnswer(words.join(" "));
+    let output = command.output().map_err(|_| no_answer())?;
+    // A full name may have any encoding.
+    let text = String::from_utf8_lossy(&output.stdout);
+    match output.status.code() {
+        Some(0) => Ok(text.lines().next().map(String::from)),
+        Some(2) => Ok(None),
+        _ => Err(no_answer()),
+    }
+}
+
+fn node_uid() -> Result<Option<u32>, NoMember> {
+    Ok(entry("passwd", NODE)?.get(2).and_then(|uid| uid.parse().ok()))
 }
 
 /// Serves one connection.
 #[must_use]
 pub fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args_os().skip(2).flat_map(|word| word.into_string()).collect();
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let node = io::stdin().as_fd().try_clone_to_owned().map(UnixStream::from);
-    let (["--group", group], Ok(mut node)) =
-        (&arguments.iter().map(String::as_str).collect::<Vec<_>>()[..], node)
-    else {
+    let (["--group", group], Ok(mut node)) = (&arguments[..], node) else {
         eprintln!("usage: understudy starter --group GROUP, with the node's connection as standard input");
         return ExitCode::from(2);
     };
     // The node learns of a failure from the answer, or from the end of the connection.
-    match admit(&mut node, group)
-        .and_then(|member| start(&member).map_err(|error| format!("a runner ({error})")))
-    {
-        Ok(runner) => {
-            let _ = writeln!(node, "ok {}", std::process::id());
-            let _ = wait_for_either(&node, runner);
-            end_descendants();
-        }
-        Err(lacks) => drop(writeln!(node, "lacks {lacks}")),
+    if let Err(lacks) = serve(&mut node, group) {
+        let _ = writeln!(node, "lacks {lacks}");
     }
     // This tells the node that no process is left, also if the account has kept a copy of the socket.
     let _ = node.shutdown(Shutdown::Both);
     ExitCode::SUCCESS
 }
 
-fn admit(node: &mut UnixStream, group: &str) -> Result<Member, String> {
+fn serve(node: &mut UnixStream, group: &str) -> Result<(), NoMember> {
     let peer = rustix::net::sockopt::socket_peercred(&*node).map(|peer| peer.uid.as_raw());
-    if peer.is_err() || peer.ok() != node_uid() {
-        return Err(format!("the right to use the starter, which only the account {NODE} has"));
+    if peer.is_err() || peer.ok() != node_uid()? {
+        return Err(Refused(format!("the right to use the starter, which only the account {NODE} has")));
     }
-    // Byte by byte, because what follows the line is for the runner.
-    let (mut name, mut byte) = (Vec::new(), [0]);
+    let name = read_name(node).map_err(|error| Refused(format!("a connection ({error})")))?;
+    let member = Member::named(group, &name)?;
+    // As for PAM, the account has expired from the beginning of that day on.
+    let expiry_day = entry("shadow", &name)?.get(7).and_then(|day| day.parse::<u64>().ok());
+    if expiry_day.is_some_and(|day| day <= today()) {
+        return Err(Refused(format!("{EXPIRED}: see `chage --list` for {name}")));
+    }
+    let runner = start(&member).map_err(|error| Refused(format!("a runner ({error})")))?;
+    let _ = writeln!(node, "ok {}", std::process::id());
+    let _ = wait_for_either(node, runner);
+    end_descendants();
+    Ok(())
+}
+
+/// Days since 1970.
+pub(crate) fn today() -> u64 {
+    system::clock::wall_ms() / 86_400_000
+}
+
+/// Byte by byte, because what follows the line is for the runner.
+fn read_name(node: &mut UnixStream) -> io::Result<String> {
+    let mut name = Vec::new();
     while name.len() <= NAME_BYTES {
-        node.read_exact(&mut byte).map_err(|error| format!("a connection ({error})"))?;
+        let mut byte = [0];
+        node.read_exact(&mut byte)?;
         if byte == *b"\n" {
             break;
         }
         name.extend(byte);
     }
-    Member::named(group, &String::from_utf8_lossy(&name))
+    Ok(String::from_utf8_lossy(&name).into_owned())
 }
 
 fn start(member: &Member) -> io::Result<Pid> {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::os::starter::Member;
+use crate::os::starter::{Member, NoMember};
 use crate::plan::gpu_settings::GpuSettings;
 use crate::plan::launcher::IsolationSettings;
 use crate::runner::environments::EnvironmentSettings;
@@ -35,7 +35,7 @@ pub struct AccountSettings {
     /// The socket of the [starter](crate::starter).
     pub starter: PathBuf,
     /// [`Member::named`].
-    pub find_member: fn(&str, &str) -> Result<Member, String>,
+    pub find_member: fn(&str, &str) -> Result<Member, NoMember>,
 }
 
 /// Settings of an executor.

@@ -44,7 +44,7 @@ impl Settings {
             checksum(webhooks.allow.entries()),
             checksum(webhooks.secrets.iter().map(|secret| secret.reveal().to_string()).collect()),
             checksum(webhooks.pages.iter().cloned().collect()),
-            self.accounts_group.as_deref().unwrap_or(UNSET).to_string(),
+            self.accounts_group.as_deref().unwrap_or(UNSET).replace(' ', "%20"),
             self.security.members_role.map_or(UNSET, Role::word).to_string(),
         ]
     }

@@ -11,10 +11,11 @@ const GROUP_BYTES: usize = 64;
 
 /// The name goes into a file that systemd reads, and into commands that messages suggest.
 pub(super) fn group(name: String) -> Result<String, String> {
-    let is_plain = |letter: char| letter.is_alphanumeric() || "._-@".contains(letter);
-    if name.is_empty() || name.len() > GROUP_BYTES || name.starts_with('-') || !name.chars().all(is_plain) {
+    let is_plain = |letter: char| letter.is_alphanumeric() || "._-@+\\ ".contains(letter);
+    let has_plain_ends = !name.is_empty() && !name.starts_with(['-', '+', ' ']) && !name.ends_with(' ');
+    if !has_plain_ends || name.len() > GROUP_BYTES || !name.chars().all(is_plain) {
         return Err(format!(
-            "must be the name of a Unix group: up to {GROUP_BYTES} bytes of letters, digits and . _ - @; this is {name:?}"
+            "must be the name of a Unix group: up to {GROUP_BYTES} bytes of letters, digits, spaces and . _ - @ + \\; this is {name:?}"
         ));
     }
     Ok(name)

@@ -70,8 +70,9 @@ pub(super) async fn run(client: &Client, typed: &str, ends_work: bool) -> Outcom
     if let Some(group) = client.accounts_group().await {
         output::print_notice(&format!(
             "warning: as a member of the Unix group {group}, {name} can still log in, with the default role; \
-             to prevent that, run `sudo gpasswd -d {} {group}` on each machine, or change your directory service",
-            quoted(name)
+             to prevent that, run `sudo gpasswd -d {} {}` on each machine, or change your directory service",
+            quoted(name),
+            quoted(&group)
         ));
     }
     let work = match early {

@@ -15,7 +15,7 @@ use worker::MissingResources;
 use super::handover::{restarted_with, until};
 use super::*;
 use crate::AccountSettings;
-use crate::os::starter::{Member, RUNNER};
+use crate::os::starter::{Member, NoMember, RUNNER};
 
 /// With this variable, the programs of all fixtures run in a runner process.
 const THROUGH_RUNNER: &str = "THROUGH_RUNNER";
@@ -46,7 +46,7 @@ fn listen(folder: &Path, false_runner: Option<FalseRunner>) -> AccountSettings {
         });
     }
     let find_member = |_: &str, name: &str| match name {
-        "nobody" => Err("an account named nobody".to_owned()),
+        "nobody" => Err(NoMember::Refused("an account named nobody".into())),
         name => Ok(Member { name: name.into(), uid: 7, gid: 7, home: String::new(), groups: Vec::new() }),
     };
     AccountSettings { group: "lab".into(), starter, find_member }

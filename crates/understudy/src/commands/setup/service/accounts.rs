@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use client_cli::exit::Failure;
-use client_cli::output::print_notice;
-use executor::starter::look_up;
+use client_cli::output::{print_notice, quoted};
+use executor::starter::{NoMember, group_number};
 use protocol::accounts::GUEST;
 
 use super::files::{PACKAGED, replace};
@@ -30,26 +30,28 @@ const GUEST_ACCOUNT: [&str; 6] =
 
 /// Checks that this machine could run the jobs of the group's members. Changes nothing.
 pub(in crate::commands::setup) fn check(group: &str) -> Result<(), Failure> {
-    if look_up(&["setpriv", "--version"]).is_none() {
+    if call(Command::new("/usr/bin/timeout").args(["5", "setpriv", "--version"])).is_err() {
         return Err(Failure::error(
             "accounts need the programs setpriv and timeout, from util-linux and coreutils",
         ));
     }
-    if look_up(&["getent", "group", "--", group]).is_none() {
-        return Err(Failure::usage(format!(
-            "this machine has no group {group}, whose members are to run jobs; make it with `sudo groupadd {group}`, \
-             and add people with `sudo usermod -aG {group} NAME`"
-        )));
+    let word = quoted(group);
+    match group_number(group) {
+        Ok(_) => Ok(()),
+        Err(lacks @ NoMember::NoAnswer(_)) => Err(Failure::error(format!("this machine lacks {lacks}"))),
+        Err(_) => Err(Failure::usage(format!(
+            "this machine has no group {group}, whose members are to run jobs; make it with `sudo groupadd {word}`, \
+             and add people with `sudo usermod -aG {word} NAME`"
+        ))),
     }
-    Ok(())
 }
 
 /// Lets the node of the service run jobs as the members of this group.
 pub(in crate::commands::setup) fn install(group: &str) -> Result<(), Failure> {
-    if look_up(&["id", "--", GUEST]).is_none() {
+    if call(Command::new("id").arg(GUEST)).is_err() {
         call(Command::new("useradd").args(GUEST_ACCOUNT).arg(GUEST))?;
     }
-    set_default(GROUP_VARIABLE, group)?;
+    set_default(GROUP_VARIABLE, &for_systemd(group))?;
     write_units()?;
     // systemd makes this folder only when it starts the service, and a node that runs is restarted in place.
     let folder = Path::new(http_service::account_login::LOGIN_SOCKET).with_file_name("");
@@ -63,6 +65,11 @@ pub(in crate::commands::setup) fn install(group: &str) -> Result<(), Failure> {
         );
     }
     Ok(())
+}
+
+/// A group as a value in an `EnvironmentFile`.
+fn for_systemd(group: &str) -> String {
+    if group.contains([' ', '\\']) { format!("\"{}\"", group.replace('\\', "\\\\")) } else { group.into() }
 }
 
 /// Brings the units to this version, if the machine has accounts. The group stays: the node could have changed its own settings.
