@@ -21,6 +21,8 @@ const UNEDITED_UNITS: [&str; 2] = [
     "6de3570b9ab3afb11ff8a12f11cce74dde34b267794fb3f802b5a56c9846a35a",
 ];
 const NEEDRESTART: &str = include_str!("../../../../../../packaging/node/needrestart.conf");
+/// The further lines are for the starter.
+const NEEDRESTART_LINES_OF_NODE: usize = 2;
 const NEEDRESTART_FILE: &str = "/etc/needrestart/conf.d/understudy.conf";
 /// Where the package has the program and the unit.
 pub(super) const PACKAGED: &str = "/usr/bin/understudy";
@@ -141,10 +143,19 @@ fn refresh_unit(node: &str, program: &str) -> Result<(), Failure> {
 
 /// The file is written without needrestart too, which may be installed later.
 fn exempt_from_needrestart() -> Result<(), Failure> {
-    if Path::new(NEEDRESTART_FILE).exists() {
+    let Ok(found) = fs::read(NEEDRESTART_FILE) else {
+        return replace(NEEDRESTART_FILE, NEEDRESTART.as_bytes(), 0o644);
+    };
+    if String::from_utf8_lossy(&found).contains("understudy-starter") {
         return Ok(());
     }
-    replace(NEEDRESTART_FILE, NEEDRESTART.as_bytes(), 0o644)
+    // The file is from 0.7.0, and may have been edited.
+    let mut text = found.trim_ascii_end().to_vec();
+    for line in NEEDRESTART.lines().skip(NEEDRESTART_LINES_OF_NODE) {
+        text.extend(format!("\n{line}").bytes());
+    }
+    text.push(b'\n');
+    replace(NEEDRESTART_FILE, &text, 0o644)
 }
 
 fn is_edited(unit: &[u8]) -> bool {
