@@ -175,7 +175,9 @@ fn arranged_subcommand(mut command: Command, path: &str, globals: &[Arg]) -> Com
 
 /// `init` and `join` take nearly all flags of a node. Their help shows those that a first start needs.
 fn setup_flag(flag: Arg) -> Arg {
-    const SHOWN: [&str; 14] = [
+    const SHOWN: [&str; 16] = [
+        "accounts",
+        "accounts-role",
         "isolate",
         "isolate-read",
         "isolate-write",
