@@ -305,7 +305,8 @@ fn form(to: &str, alert: &str) -> Html<String> {
          <input type=\"hidden\" name=\"to\" value=\"{to}\">\
          <p><label for=\"token\">Token</label>\
          <input id=\"token\" type=\"password\" name=\"token\" autocomplete=\"current-password\" required autofocus></p>\
-         <p class=\"hint\"><code>understudy login --show-token</code> prints yours, or it is in the nodes' token file (<code>--token-file</code>). A login lasts 12 hours.</p>\
+         <p class=\"hint\"><code>understudy login --show-token</code> prints yours, or it is in the nodes' token file (<code>--token-file</code>). \
+         A login lasts 12 hours, or at most one hour with the token of a Unix account.</p>\
          <p><button class=\"main\">Log in</button></p></form>"
     );
     page::page("Log in", &body)
