@@ -354,7 +354,8 @@ impl NodeFiles {
             self.found_cluster()?;
         }
         if self.is_service {
-            service::install(role_of(&self.settings), &self.folder, &self.made, &settings)?;
+            let role = role_of(&self.settings);
+            service::install(role, &self.folder, &self.made, &settings, service::DataPath::Typed)?;
         }
         self.log_in(&settings, true);
         self.end_writing()?;

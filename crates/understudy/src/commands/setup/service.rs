@@ -10,7 +10,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use client_cli::exit::{Exit, Failure, Outcome};
-use client_cli::output::{print_notice, quoted};
+use client_cli::output::{print_notice, quoted, safe};
 use node::settings::Settings;
 
 use super::first_start::{self, SetUp};
@@ -94,8 +94,28 @@ pub(super) fn advice_to_replace(paths: &[PathBuf], data: &Path) -> String {
 }
 
 /// Makes the service's user the owner of these files and folders.
-pub(super) fn give_to_user<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> Result<(), Failure> {
+fn give_to_user<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> Result<(), Failure> {
     call(Command::new("chown").args(["-R", &format!("{USER}:{USER}"), "--"]).args(paths)).map(drop)
+}
+
+/// Gives the data folder that `node.toml` names to the service's user. The node can write that file, so only [`DATA`] is changed.
+pub(super) fn give_saved_data(data: &Path) -> Result<(), Failure> {
+    if data.starts_with(DATA) {
+        return give_to_user([&DATA.into()]);
+    }
+    let folder = safe(&quoted(&data.to_string_lossy()));
+    print_notice(&format!(
+        "warning: the data folder in node.toml lies outside {DATA}, so its owner is not changed; \
+         if you have chosen that folder, run: sudo chown -R {USER}:{USER} {folder}"
+    ));
+    Ok(())
+}
+
+/// Where the path of the data folder comes from.
+#[derive(Clone, Copy)]
+pub(super) enum DataPath {
+    Typed,
+    Saved,
 }
 
 /// Gives the files that were `made` in `folder` to the service's user, and starts the service.
@@ -104,6 +124,7 @@ pub(super) fn install(
     folder: &Path,
     made: &[PathBuf],
     settings: &Settings,
+    data: DataPath,
 ) -> Result<(), Failure> {
     let failed = |error: std::io::Error| Failure::error(format!("installing the service: {error}"));
     if call(Command::new("id").arg(USER)).is_err() {
@@ -113,8 +134,11 @@ pub(super) fn install(
         ));
         call(Command::new("useradd").args(ACCOUNT).arg(USER))?;
     }
-    let files = made.iter().filter(|path| path.parent() == Some(folder));
-    give_to_user(files.chain([&settings.data]))?;
+    give_to_user(made.iter().filter(|path| path.parent() == Some(folder)))?;
+    match data {
+        DataPath::Typed => give_to_user([&settings.data])?,
+        DataPath::Saved => give_saved_data(&settings.data)?,
+    }
     fs::set_permissions(folder, fs::Permissions::from_mode(0o755)).map_err(failed)?;
     files::install()?;
     set_default("ROLE", role.word())?;

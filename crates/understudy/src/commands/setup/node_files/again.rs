@@ -94,9 +94,9 @@ impl NodeFiles {
             let mut written = KEY_FILES.map(|name| self.file(name)).to_vec();
             written.retain(|key| key.exists());
             written.push(file.clone());
-            service::install(role, &self.folder, &written, &settings)?;
+            service::install(role, &self.folder, &written, &settings, service::DataPath::Saved)?;
         } else if self.is_service && set_up == SetUp::FoundedAgain {
-            service::give_to_user([&settings.data])?;
+            service::give_saved_data(&settings.data)?;
         }
         self.log_in(&settings, was_killed);
         if was_killed {

@@ -11,7 +11,7 @@ use executor::starter::{NoMember, group_number};
 use protocol::accounts::GUEST;
 
 use super::files::{PACKAGED, replace};
-use super::{USER, call, default_of, property, set_default};
+use super::{DEFAULTS, USER, call, default_of, property, set_default};
 
 /// The variable that the starter's unit reads.
 const GROUP_VARIABLE: &str = "ACCOUNTS";
@@ -52,6 +52,10 @@ pub(in crate::commands::setup) fn install(group: &str) -> Result<(), Failure> {
         call(Command::new("useradd").args(GUEST_ACCOUNT).arg(GUEST))?;
     }
     set_default(GROUP_VARIABLE, &for_systemd(group))?;
+    // `join` has this name from the inviting node.
+    print_notice(&format!(
+        "the cluster can now run jobs on this machine as any member of the group {group} ({GROUP_VARIABLE} in {DEFAULTS})"
+    ));
     write_units()?;
     // systemd makes this folder only when it starts the service, and a node that runs is restarted in place.
     let folder = Path::new(http_service::account_login::LOGIN_SOCKET).with_file_name("");
