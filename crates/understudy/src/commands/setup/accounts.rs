@@ -51,8 +51,15 @@ pub(super) fn convert(file: &Path, given: &SettingsFile, is_service: bool) -> Re
     if before.text(GROUP_KEY).is_none() {
         client_cli::output::print_notice(
             "note: other nodes get no programs until they have accounts too. Jobs could read the admin token until now, \
-             and with it act as every member: unless you have done so, change the keys and the token (docs/accounts.md)",
+             and with it act as every member: unless you have done so, change the keys and the token, and review the people, \
+             invitations, schedules and open jobs (docs/accounts.md)",
         );
+        if is_service {
+            client_cli::output::print_notice(
+                "note: a running node enters understudy.slice, and sees its limits, only after `sudo systemctl restart understudy`, \
+                 which kills its running jobs; run that while the node is drained",
+            );
+        }
     }
     Ok(!changes.is_empty())
 }
