@@ -120,7 +120,7 @@ codes! {
     NameReused "name-reused",
     /// `--name` has the name of a schedule, and does not select its jobs.
     ScheduleName "schedule-name",
-    /// A script cancels jobs of other users by a filter, or a name means only their jobs.
+    /// A script cancels jobs of other users by a filter or replaces their pipeline, or a name means only their jobs.
     OtherUsers "other-users",
     /// A name is also a part of an id, and is read as that.
     AmbiguousName "ambiguous-name",

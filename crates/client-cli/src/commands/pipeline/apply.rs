@@ -7,6 +7,7 @@ use api_types::{Answer, INPUTS_COPIED_VARIABLE, Identity, Schedule, to_json};
 use calendar::Zone;
 use clap::Args;
 use http_service::ApiRequest;
+use protocol::WarningCode;
 use protocol::limits::SCHEDULE_NAME_BYTES;
 use serde_json::{Value, json};
 use system::clock::wall_ms;
@@ -19,7 +20,7 @@ use crate::submission::client_fields;
 use crate::submission::files::inputs::Uploads;
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, quoted, safe};
-use crate::terminal::warnings;
+use crate::terminal::{question, warnings};
 
 /// A pipeline to run at fixed times.
 #[derive(Debug, Args)]
@@ -29,6 +30,9 @@ pub struct ApplyFlags {
     /// Print what would change, and send nothing
     #[arg(long)]
     dry_run: bool,
+    /// Replace the pipeline of another person without a question
+    #[arg(long)]
+    yes: bool,
 }
 
 pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
@@ -55,6 +59,8 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
         let has_accounts = client.accounts_group().await.is_some();
         confine(&mut definition, &caller, stored.as_deref(), has_accounts);
     }
+    let other_owner = stored.as_deref().and_then(|stored| other_owner(stored, &definition, &caller));
+    let other_owner = other_owner.filter(|_| client.has_token());
     let changes = stored.as_ref().map(|stored| changes(&to_json(stored), &definition));
     let result = changes
         .as_ref()
@@ -69,6 +75,10 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
         warnings::print(&checked.warnings);
     }
     if !flags.dry_run && (result != "unchanged" || hidden.is_some() || has_new_patterns) {
+        // The cluster refuses all but an admin.
+        if let Some(owner) = other_owner.as_ref().filter(|_| caller.role == "admin" && !flags.yes) {
+            confirm(client, &name, owner).await?;
+        }
         let earlier =
             stored.as_deref().and_then(Schedule::inputs_copied_at).filter(|_| result == "unchanged");
         note_copy_time(&mut file, &earlier.map_or_else(|| text::text_of_time(wall_ms()), String::from));
@@ -91,6 +101,9 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
         };
         let dry_run = if flags.dry_run { " (dry run)" } else { "" };
         output::line(&safe(&format!("{name}: {result}{unseen}{dry_run}")))?;
+        if let Some(owner) = &other_owner {
+            output::line(&format!("  the stored pipeline belongs to {owner}"))?;
+        }
         changes.iter().try_for_each(|change| output::line(&format!("  {}", safe(change))))?;
         if let Some(stored) = stored.as_deref() {
             schedule::print_times(stored)?;
@@ -101,6 +114,28 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
         warnings::print_with_older(&stored.warnings, stored.warning.as_ref());
     }
     Ok(Exit::Ok)
+}
+
+/// The owner of the stored pipeline, unless that is the caller, or the file names them for all steps.
+fn other_owner(stored: &Schedule, definition: &Value, caller: &Identity) -> Option<String> {
+    let owner = &stored.submitter;
+    let is_named = steps(definition).values().all(|step| step["submitter"] == **owner);
+    let is_other = !owner.is_empty() && caller.name.as_ref() != Some(owner) && !is_named;
+    is_other.then(|| safe(owner))
+}
+
+/// Asks on a terminal before the pipeline of another person is replaced. Elsewhere it warns.
+async fn confirm(client: &Client, name: &str, owner: &str) -> Result<(), Failure> {
+    let fact = format!(
+        "the pipeline {} belongs to {owner}, and its steps run with the rights and secrets of {owner} unless they name a submitter",
+        safe(name)
+    );
+    if client.json || !question::can_ask() {
+        warnings::warn(WarningCode::OtherUsers, format!("{fact}; --yes says that it is meant"));
+    } else if !question::agrees(&format!("{fact}: replace it?")).await {
+        return Err(Failure::error("nothing was changed; give your pipeline another name"));
+    }
+    Ok(())
 }
 
 /// Stores with each step that has inputs when they were read. `client_env` does not count for the cache.
