@@ -1,6 +1,8 @@
 //! Login by the Unix account: a client connects to a socket of the node on its machine, and reads one [`LoginAnswer`] as JSON. It sends
 //! nothing, because the kernel tells the node who it is.
 
+mod kept;
+
 use std::io::{self, ErrorKind, Read as _};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -10,6 +12,7 @@ use parking_lot::Mutex;
 use reqwest::header::HeaderValue;
 use serde::{Deserialize, Serialize};
 
+pub use self::kept::KeptLogin;
 use crate::login::now_s;
 use crate::role::Role;
 use crate::security::HttpSecurity;
@@ -18,8 +21,12 @@ use crate::token::account::{AccountToken, LIFETIME_S};
 
 /// Where a node with accounts listens.
 pub const LOGIN_SOCKET: &str = "/run/understudy/login";
+/// The service of a machine with accounts has this file. Unlike the socket, it stays while the node is stopped.
+const SERVICE_MARK: &str = "/etc/systemd/system/understudy.service.d/accounts.conf";
 /// How long a client waits for a node that restarts, and for its answer.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a client waits for the answer if it can do without.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const ANSWER_BYTES: u64 = 1 << 20;
 /// From this age on, a token is replaced before a request. Some requests cannot be repeated after a refusal.
@@ -46,6 +53,15 @@ pub struct AccountLogin {
     pub authority: Option<String>,
     /// Valid for an hour.
     pub token: String,
+    /// The primary group of the account, which its jobs get. From 0.8.0 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gid: Option<u32>,
+}
+
+/// Whether this machine has a node with accounts, which may be down.
+#[must_use]
+pub fn machine_has_accounts() -> bool {
+    Path::new(LOGIN_SOCKET).exists() || Path::new(SERVICE_MARK).exists()
 }
 
 impl HttpSecurity {
@@ -65,11 +81,11 @@ impl LoginAnswer {
     /// Asks the node. If `waits`, also one that is restarting. Blocks.
     ///
     /// # Errors
-    /// `NotFound` on a machine without accounts, or why the node has not answered.
+    /// Why the node has not answered.
     pub fn ask(socket: &Path, waits: bool) -> io::Result<Self> {
         let began = Instant::now();
         loop {
-            match Self::ask_once(socket) {
+            match Self::ask_once(socket, if waits { LOGIN_TIMEOUT } else { SHORT_TIMEOUT }) {
                 Err(error) if waits && is_restarting(&error) && began.elapsed() < LOGIN_TIMEOUT => {
                     std::thread::sleep(RETRY_PAUSE);
                 }
@@ -78,9 +94,9 @@ impl LoginAnswer {
         }
     }
 
-    fn ask_once(socket: &Path) -> io::Result<Self> {
+    fn ask_once(socket: &Path, timeout: Duration) -> io::Result<Self> {
         let node = UnixStream::connect(socket)?;
-        node.set_read_timeout(Some(LOGIN_TIMEOUT))?;
+        node.set_read_timeout(Some(timeout))?;
         let mut answer = Vec::new();
         node.take(ANSWER_BYTES).read_to_end(&mut answer)?;
         Ok(serde_json::from_slice(&answer)?)

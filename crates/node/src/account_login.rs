@@ -85,7 +85,7 @@ async fn listen() -> UnixListener {
     }
 }
 
-/// Replaces the socket in one step: a client that finds none takes the machine for one without accounts.
+/// Replaces the socket in one step: a client that finds none does not wait for the node.
 fn bind(socket: &Path) -> io::Result<UnixListener> {
     let draft = socket.with_extension("new");
     let _ = fs::remove_file(&draft);
@@ -104,7 +104,7 @@ async fn answer(
 ) -> io::Result<()> {
     let found = lookup.lock().await.get(move || member_with(&group, uid)).await;
     let answer = match found {
-        Ok(member) => LoginAnswer::Login(login(context, member.name).await?),
+        Ok(member) => LoginAnswer::Login(login(context, member).await?),
         Err(_) if uid == 0 => LoginAnswer::Refused("root does not log in by its account".into()),
         Err(NoMember::Outside { name, group }) => {
             LoginAnswer::Refused(format!("the account {name} is not a member of the group {group}"))
@@ -125,7 +125,7 @@ fn member_with(group: &str, uid: u32) -> Result<Member, NoMember> {
     if member.uid == uid { Ok(member) } else { Err(missing()) }
 }
 
-async fn login(context: &NodeContext, name: String) -> io::Result<AccountLogin> {
+async fn login(context: &NodeContext, Member { name, gid, .. }: Member) -> io::Result<AccountLogin> {
     let settings: &Settings = &context.settings;
     let token = settings.security.account_token(&name).ok_or(io::ErrorKind::Unsupported)?;
     let scheme = if settings.security.certificate.is_some() { "https" } else { "http" };
@@ -141,5 +141,5 @@ async fn login(context: &NodeContext, name: String) -> io::Result<AccountLogin> 
             servers.push(server);
         }
     }
-    Ok(AccountLogin { name, servers, authority: settings.security.authorities.pem(), token })
+    Ok(AccountLogin { name, servers, authority: settings.security.authorities.pem(), token, gid: Some(gid) })
 }

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import IO, Any
 from urllib.parse import urlsplit
 
-from ._account_login import AccountLogin, NotLoggedIn
+from ._account_login import DOWN, AccountLogin, NotLoggedIn, ServiceDown, machine_has_accounts
 from ._errors import Refused, Unavailable, refusal
 from ._proxies import UNUSED_PROXY, ForwardProxy, explanation, is_proxy_in_environment
 
@@ -147,15 +147,15 @@ class Nodes:
         """Without a token, it logs in by the account, if this machine has a node with accounts."""
         self.servers = [_server(one) for given in servers for one in given.split(",") if one.strip()]
         self._account: AccountLogin | None = None
-        self._why_no_account = ""
+        self._no_login: NotLoggedIn | None = None
         try:
-            if token is None:
+            if token is None and machine_has_accounts():
                 self._account = AccountLogin(self.servers)
                 self.servers = self.servers or list(self._account.servers)
         except NotLoggedIn as why:
-            self._why_no_account = f"you are not logged in by your account: {why}"
-        except FileNotFoundError:
-            pass
+            self._no_login = why
+        # On a machine with accounts, anybody's cluster may listen at the default ports.
+        self._may_send = bool(self.servers) or self._no_login is None
         self.servers = self.servers or list(LOCAL_SERVERS)
         self.patience_s = patience_s
         self._proxy = ForwardProxy(proxy) if proxy else None
@@ -212,6 +212,7 @@ class Nodes:
 
     def ask(self, send: Callable[[str], Answer]) -> Answer:
         """Tries one server after the other, until one accepts or refuses the request or the patience is over."""
+        self._require_login()
         deadline, progress = None, None
         may_renew = True
         while True:
@@ -238,17 +239,27 @@ class Nodes:
             # The patience begins with the first failure, so that a long transfer does not use it up.
             deadline = deadline or time.monotonic() + self.patience_s
             if time.monotonic() >= deadline or all(map(self._is_lasting, failures.values())):
-                raise _unavailable(failures, self._proxy)
+                raise _unavailable(failures, self._proxy, bool(self._account and self._account.is_node_down))
             time.sleep(ROUND_PAUSE_S)
 
     def _renews_token(self, answer: Answer) -> bool:
         """The token may have expired, or the admin token that signed it may have been changed."""
-        if answer.status == 401 and self._why_no_account:
-            refused = answer.error()
-            refused.args = (f"{refused}\n{self._why_no_account}",)
-            raise refused
+        if answer.status == 401 and self._no_login:
+            raise self._not_logged_in()
         is_refused = answer.status in (401, 429) and answer.error().type in ("unauthorized", "rate-limited")
         return is_refused and self._account is not None and self._account.renew()
+
+    def _not_logged_in(self) -> Refused:
+        refused = refusal(401, {"type": "unauthorized"})
+        refused.args = (f"{refused}\nyou are not logged in by your account: {self._no_login}",)
+        return refused
+
+    def _require_login(self) -> None:
+        if self._may_send:
+            return
+        if isinstance(self._no_login, ServiceDown):
+            raise Unavailable(f"{DOWN}. Cluster(URL) names another cluster")
+        raise self._not_logged_in()
 
     def _is_lasting(self, error: Exception) -> bool:
         """An address that has never answered is more likely wrong than down."""
@@ -268,6 +279,7 @@ class Nodes:
         interrupt: Interrupt | None = None,
     ) -> Answer:
         """Sends a request once."""
+        self._require_login()
         headers = {**self._headers, **(headers or {})}
         if self._account:
             headers["Authorization"] = f"Bearer {self._account.token()}"
@@ -375,7 +387,7 @@ def _read(response: http.client.HTTPResponse, sink: IO[bytes] | None) -> bytes:
     return b""
 
 
-def _unavailable(failures: dict[str, Exception], proxy: ForwardProxy | None) -> Exception:
+def _unavailable(failures: dict[str, Exception], proxy: ForwardProxy | None, is_node_down: bool) -> Exception:
     for failure in failures.values():
         if isinstance(failure, Refused) and failure.type == "full":
             return failure
@@ -384,8 +396,10 @@ def _unavailable(failures: dict[str, Exception], proxy: ForwardProxy | None) -> 
         lines.append("Cluster(ca_file=…) or UNDERSTUDY_CA_FILE names your own certificate authority")
     elif proxy:
         lines.append(f"the requests were sent to the proxy {proxy.address}")
+    elif is_node_down:
+        lines.append(DOWN)
     elif list(failures) == list(LOCAL_SERVERS) and all(isinstance(why, OSError) for why in failures.values()):
-        lines.append(NO_CLUSTER)
+        lines.append(DOWN if machine_has_accounts() else NO_CLUSTER)
     elif is_proxy_in_environment() and all(isinstance(why, OSError) for why in failures.values()):
         lines.append(UNUSED_PROXY)
     return Unavailable("\n".join(lines))

@@ -97,6 +97,7 @@ fn ask(work: impl AsyncFnOnce(&Client) -> Outcome) -> Outcome {
     let mut flags = ClientFlags::from_arg_matches(&matches).map_err(invalid)?;
     flags.server_is_given = matches.value_source("server") != Some(ValueSource::DefaultValue);
     logins::apply(&mut flags)?;
+    logins::require(&flags)?;
     notes::configure(flags.quiet, flags.verbose);
     client::trust(flags.ca_file);
     client::use_proxy(flags.proxy.as_deref());

@@ -27,7 +27,7 @@ const ONLY_SERVER: &str = "\nother nodes may still run: name several with --serv
 /// What helps if nothing listens at the addresses of this machine.
 const NO_CLUSTER: &str = "\nif no cluster runs on this machine, start one: understudy up. --server URL names one elsewhere, and so does `understudy login`";
 /// What helps if the token is missing or wrong.
-const NO_TOKEN: &str = "\nname the file with the cluster's token: --token-file FILE, or UNDERSTUDY_TOKEN_FILE; or ask an admin for an invitation to `understudy login`";
+pub(super) const NO_TOKEN: &str = "\nname the file with the cluster's token: --token-file FILE, or UNDERSTUDY_TOKEN_FILE; or ask an admin for an invitation to `understudy login`";
 /// The same if the token is that of a login.
 const STALE_LOGIN: &str = "\nthe cluster does not know the token of your login (see `understudy login`): you may have been removed. Ask an admin for an invitation";
 /// How `http_service` explains a certificate from an unknown authority, and what helps then, without and with a login.
@@ -229,7 +229,12 @@ pub fn create(servers: Vec<String>, token_file: Option<&Path>) -> Result<ApiClie
 /// Creates a client for these servers that sends this token, and says when no node answers.
 pub(crate) fn with_notices(servers: Vec<String>, token: Option<&Token>) -> Result<ApiClient, Failure> {
     let client = with_token(servers, token)?;
-    Ok(client.with_notice(notes::print).with_advice_if_absent(NO_CLUSTER))
+    Ok(client.with_notice(notes::print).with_advice_if_absent(advice_if_absent()))
+}
+
+/// On a machine with accounts, a cluster of one's own would take the ports of the service.
+fn advice_if_absent() -> &'static str {
+    if http_service::account_login::machine_has_accounts() { "" } else { NO_CLUSTER }
 }
 
 /// Creates a client that prints no notices. Without a token it sends that of the account, if this process has logged in by that.
@@ -309,15 +314,18 @@ impl From<ApiError> for Failure {
             _ => Exit::Error,
         };
         let is_large_file = |fault: &FieldError| fault.field.contains("files") && fault.limit.is_some();
-        let of_account =
-            (error.kind() == Some(ProblemKind::Unauthorized)).then(account_login::advice).flatten();
+        let of_account = match &error {
+            ApiError::NoAnswer { .. } => account_login::advice_if_down(),
+            _ if error.kind() == Some(ProblemKind::Unauthorized) => account_login::advice(),
+            _ => None,
+        };
         let advice = match &error {
             _ if error.kind() == Some(ProblemKind::Unauthorized) => {
                 USES_LOGIN.get().map_or(NO_TOKEN, |()| STALE_LOGIN)
             }
             ApiError::Refused(problem) if problem.errors.iter().any(is_large_file) => LARGE_FILES,
             _ if lacks_parameter(&error) => OLDER_NODE,
-            _ if error.is_absent_here() => NO_CLUSTER,
+            _ if error.is_absent_here() => advice_if_absent(),
             _ if error.is_only_server_stopped() => ONLY_SERVER,
             ApiError::NoAnswer { tried } if tried.iter().any(|(_, why)| why.contains(UNTRUSTED)) => {
                 USES_LOGIN.get().map_or(NO_AUTHORITY, |()| STALE_AUTHORITY)

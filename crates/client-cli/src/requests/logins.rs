@@ -13,6 +13,7 @@ use std::time::Duration;
 use api_types::Nodes;
 use system::folders::{keep_private, write_private};
 
+pub use crate::requests::account_login::require;
 use crate::requests::client::{Client, ClientFlags, USES_LOGIN};
 use crate::terminal::exit::Failure;
 use crate::terminal::output::safe;

@@ -59,7 +59,7 @@ fn a_token_holds_only_as_an_admin_has_signed_it_and_for_its_time() {
 }
 
 fn login(token: String) -> AccountLogin {
-    AccountLogin { name: "anna".into(), servers: Vec::new(), authority: None, token }
+    AccountLogin { name: "anna".into(), servers: Vec::new(), authority: None, token, gid: None }
 }
 
 /// Answers one client with each of these, as a node does that has restarted during a first connection.
@@ -125,4 +125,26 @@ fn the_answers_and_the_token_of_a_released_node_are_read() {
         let token = AccountToken::read(login.token.as_bytes(), &signers.now()).expect("a signed token");
         assert_eq!((token.name.as_str(), token.default_role), ("anna", Role::Submit));
     }
+}
+
+#[test]
+fn a_kept_login_is_private_and_used_only_while_it_is_valid() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let folder = TempDir::new().unwrap();
+    let kept = KeptLogin::in_folder(&folder.path().join("new"));
+    let keep = |until_s| kept.update(&LoginAnswer::Login(login(signed(&security(ADMIN), until_s))));
+    keep(now_s());
+    assert!(kept.read().is_none());
+    keep(now_s() + 100);
+    let first = kept.read().unwrap().token;
+    keep(now_s() + 3_600);
+    assert_ne!(kept.read().unwrap().token, first);
+
+    let file = std::fs::read_dir(folder.path().join("new")).unwrap().next().unwrap().unwrap().path();
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o666)).unwrap();
+    assert!(kept.read().is_none(), "others may have written it");
+    kept.update(&LoginAnswer::Refused("no member".into()));
+    assert!(!file.exists());
 }

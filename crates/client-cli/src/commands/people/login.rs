@@ -54,7 +54,8 @@ pub fn login(flags: &LoginFlags, common: &ClientFlags) -> Outcome {
                 && Login::default().is_none()
                 && let Some(login) = crate::requests::account_login::ask(true)
             {
-                return output::line(&login.map_err(Failure::error)?.token).map(|()| Exit::Ok);
+                return output::line(&login.map_err(|why| Failure::error(why.to_string()))?.token)
+                    .map(|()| Exit::Ok);
             }
             let login = chosen(name)?;
             output::line(client::token("the login", &login.file("token"))?.text())?;
