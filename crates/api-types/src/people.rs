@@ -12,6 +12,16 @@ objects! {
         pub tokens: u32,
     }
 
+    /// What the machine of a node with accounts knows of a name.
+    pub struct PersonAccount {
+        /// It has a Unix account of that name.
+        pub exists: bool,
+        /// The account is in the group, so it can log in without a token.
+        pub is_member: bool,
+        /// The name has a line in the node's token file.
+        pub is_in_token_file: bool,
+    }
+
     /// A secret without its value, which no route returns.
     pub struct Secret {
         pub name: String,
@@ -42,7 +52,8 @@ objects! {
 
     /// A token for a person, who may be new.
     pub struct PersonFields {
-        /// The role of all tokens of the person. Without one, the present role, or `submit`.
+        /// The role of all tokens of the person. Without one, the present role. A new person gets `submit`, or the
+        /// lower role that the name has in the token file or from `worker.accounts_role`.
         pub role: Option<String>,
         /// The SHA-256 of a token of 32 to 512 characters, in hexadecimal.
         pub token_sha256: String,

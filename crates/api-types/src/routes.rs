@@ -392,6 +392,9 @@ operations! {
         [] PersonFields => 200: Person;
     RemovePerson: DELETE "/api/v1/people/{name}" "Remove a person with all tokens and invitations"
         [] => 200: Person;
+    /// Only for the role `admin`, and on a node with accounts.
+    GetAccount: GET "/api/v1/people/{name}/account" "Look up the Unix account of a name"
+        [] => 200: PersonAccount;
     CreateInvitation: POST "/api/v1/invitations" "Invite machines or a person"
         [] InvitationFields => 201: Invitation;
     /// Only for the role `admin`.

@@ -7,13 +7,13 @@ pub(crate) mod unusable_secrets;
 
 use std::time::Duration;
 
-use api_types::{People, Person, PersonFields};
+use api_types::{People, Person, PersonAccount, PersonFields};
 use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use http_service::{PeopleList, PeopleVersion, Problem, ProblemKind, Role};
-use node::NodeView;
+use node::{Member, NoMember, NodeView};
 use protocol::Request;
 use protocol::people::{LEVEL, PeopleChange, SecretHash};
 use serde::Serialize;
@@ -38,7 +38,7 @@ pub(crate) async fn list(context: ApiContext) -> Reply {
 pub(crate) async fn add(context: ApiContext, call: Call, body: Body) -> Reply {
     let PersonFields { role, token_sha256 } = fields(call.headers(), body).await?;
     let (name, token) = (parse_name("name", call.name())?, parse_hash(&token_sha256)?);
-    let role = role_of(&decided_view(&context).await?, &name, role)?;
+    let role = role_of(&context, &decided_view(&context).await?, &name, role)?;
     let view = change(&context, PeopleChange::Add { name: name.clone(), role: role.clone(), token }).await?;
     let added = view.ledger.people().persons.get_key_value(&name).map(person);
     Ok(response::json(&added.unwrap_or(Person { name, role, tokens: 1 })))
@@ -57,6 +57,27 @@ pub(crate) async fn remove(context: ApiContext, call: Call) -> Reply {
     };
     change(&context, PeopleChange::Remove { name }).await?;
     Ok(response::json(&removed))
+}
+
+/// `GET /people/{name}/account`.
+pub(crate) async fn account(context: ApiContext, call: Call) -> Reply {
+    let settings = &context.node.settings;
+    let name = parse_name("name", call.name())?;
+    let Some(group) = settings.accounts_group.clone() else {
+        return Err(Problem::new(ProblemKind::NotFound, "this node has no accounts"));
+    };
+    let tokens = settings.security.tokens.as_ref();
+    let is_in_token_file = tokens.is_some_and(|tokens| tokens.now().names().any(|listed| listed == name));
+    let found = node::on_own_thread(move || Member::named(&group, &name)).await;
+    let (exists, is_member) = match found
+        .map_err(|error| Problem::new(ProblemKind::Internal, error.to_string()))?
+    {
+        Ok(_) => (true, true),
+        Err(NoMember::Outside { .. }) => (true, false),
+        Err(NoMember::Refused(_)) => (false, false),
+        Err(lacks) => return Err(Problem::new(ProblemKind::Internal, format!("this node lacks {lacks}"))),
+    };
+    Ok(response::json(&PersonAccount { exists, is_member, is_in_token_file }))
 }
 
 fn person((name, person): (&String, &protocol::people::Person)) -> Person {
@@ -88,10 +109,18 @@ fn parse_hash(text: &str) -> Result<SecretHash, Problem> {
         .map_err(|_| Problem::invalid("token_sha256", "must be 64 hexadecimal digits"))
 }
 
-/// The role that was asked for, or else the one that the person has.
-fn role_of(view: &NodeView, name: &str, asked: Option<String>) -> Result<String, Problem> {
+/// The role that was asked for, or else the one that the person has, or else that of a new person.
+fn role_of(
+    context: &ApiContext,
+    view: &NodeView,
+    name: &str,
+    asked: Option<String>,
+) -> Result<String, Problem> {
     let present = || view.ledger.people().persons.get(name).map(|person| person.role.clone());
-    let role = asked.or_else(present).map_or(Some(Role::Submit), |word| Role::parse(&word));
+    let role = match asked.or_else(present) {
+        Some(word) => Role::parse(&word),
+        None => Some(context.node.settings.security.role_of_new(name)),
+    };
     Ok(role.ok_or_else(|| Problem::invalid("role", "must be read, own, submit or admin"))?.word().into())
 }
 

@@ -95,6 +95,7 @@ fn handler(operation: Operation) -> Option<Handler> {
         ListPeople => |context, _, _| people::list(context).boxed(),
         AddToken => |context, call, body| people::add(context, call, body).boxed(),
         RemovePerson => |context, call, _| people::remove(context, call).boxed(),
+        GetAccount => |context, call, _| people::account(context, call).boxed(),
         ListSecrets => |context, call, _| people::secrets::list(context, call).boxed(),
         SetSecret => |context, call, body| people::secrets::set(context, call, body).boxed(),
         RemoveSecret => |context, call, _| people::secrets::remove(context, call).boxed(),

@@ -174,6 +174,16 @@ impl HttpSecurity {
         tokens.own_names().contains(name) || self.people.own_names.read().contains(name) || is_default()
     }
 
+    /// The role of a new person for whom none is asked: `submit`, or the lower one that the name has in the token file or as a member.
+    #[must_use]
+    pub fn role_of_new(&self, name: &str) -> Role {
+        let in_file = self.tokens.as_ref().and_then(|tokens| tokens.now().role_of(name));
+        match in_file.or(self.members_role) {
+            Some(lower @ (Role::Own | Role::Read)) => lower,
+            _ => Role::Submit,
+        }
+    }
+
     /// Keeps the copy current by asking `nodes` in turn, until the process ends. Asks nobody while it is stopped.
     pub async fn follow_people(self, nodes: impl Fn() -> Vec<String>, mut stopped: watch::Receiver<bool>) {
         if self.tokens.is_none() {

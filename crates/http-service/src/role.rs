@@ -65,6 +65,7 @@ impl Act {
     pub(crate) fn of(method: &Method, path: &str) -> Self {
         if path.starts_with("/internal/")
             || matches!(path, "/api/v1/alerts" | "/api/v1/backup" | "/api/v1/invitations")
+            || path.starts_with("/api/v1/people/")
         {
             return Self::Administer;
         }

@@ -46,6 +46,7 @@ pub mod webhooks;
 
 pub use broker::DropReason;
 pub use error::NodeError;
+pub use executor::starter::{Member, NoMember};
 pub use executor::supervisor::lower_thread_priority;
 pub use executor::{
     CapturedOutput, DISK_SPACE, FolderMatch, MEASURED_AFTER, OutputFollower, SecretsKey, closed_folder,

@@ -67,7 +67,7 @@ pub(crate) async fn create(context: ApiContext, call: Call, body: Body) -> Reply
     let grant = match (InvitationKind::parse(&kind), user) {
         (Some(InvitationKind::User), Some(user)) => {
             let name = parse_name("user", &user)?;
-            Grant::Login { role: role_of(&view, &name, role)?, name }
+            Grant::Login { role: role_of(&context, &view, &name, role)?, name }
         }
         (Some(InvitationKind::Node), None) if role.is_none() => Grant::Nodes,
         (Some(InvitationKind::Ephemeral), None) if role.is_none() => Grant::EphemeralNodes,

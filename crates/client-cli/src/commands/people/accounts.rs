@@ -18,7 +18,7 @@ pub enum PeopleCommand {
     Add {
         /// Name of the person, who may exist already
         name: String,
-        /// Role of all their tokens: read, own, submit or admin [default: the present one, or submit]
+        /// Role of all their tokens: read, own, submit or admin [default: the present one, at most submit for a new person]
         #[arg(long, value_name = "ROLE")]
         role: Option<String>,
     },

@@ -20,7 +20,7 @@ pub struct InviteFlags {
     /// Invite this person, for one login
     #[arg(long, value_name = "NAME", conflicts_with = "ephemeral")]
     user: Option<String>,
-    /// Role of the person: read (sees all jobs), submit (also runs jobs), own (runs only isolated jobs, sees no others) or admin [default: the present one, or submit]
+    /// Role of the person: read (sees all jobs), submit (also runs jobs), own (runs only isolated jobs, sees no others) or admin [default: the present one, at most submit for a new person]
     #[arg(long, value_name = "ROLE", requires = "user")]
     role: Option<String>,
     /// Invite only ephemeral nodes, which run jobs and keep no data

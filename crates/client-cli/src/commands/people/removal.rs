@@ -1,6 +1,6 @@
 //! `people remove`: removes a person, and counts or ends the work that they leave behind.
 
-use api_types::{Identity, JobSummary, Person, ProblemKind, Secrets};
+use api_types::{Identity, JobSummary, Person, PersonAccount, ProblemKind, Secrets};
 use http_service::{ApiRequest, Role};
 use serde::Serialize;
 use text::counted;
@@ -67,14 +67,7 @@ pub(super) async fn run(client: &Client, typed: &str, ends_work: bool) -> Outcom
         let tokens = counted(u64::from(person.tokens), "token");
         output::line(&format!("{} is removed, with {tokens}", safe(&person.name)))?;
     }
-    if let Some(group) = client.accounts_group().await {
-        output::print_notice(&format!(
-            "warning: as a member of the Unix group {group}, {name} can still log in, with the default role; \
-             to prevent that, run `sudo gpasswd -d {} {}` on each machine, or change your directory service",
-            quoted(name),
-            quoted(&group)
-        ));
-    }
+    let has_only_account = warn_of_account(client, name).await;
     let work = match early {
         Some(work) => Ok(work),
         None => handle_work().await,
@@ -101,7 +94,9 @@ pub(super) async fn run(client: &Client, typed: &str, ends_work: bool) -> Outcom
     }
     let person = match removed {
         Ok(person) => person,
-        Err(_) if ends_work && found.is_some() => Person { name: name.to_string(), ..Person::default() },
+        Err(_) if ends_work && (found.is_some() || has_only_account) => {
+            Person { name: name.to_string(), ..Person::default() }
+        }
         Err(error) => return Err(error.into()),
     };
     let (left, ended) = if ends_work { (None, work) } else { (work, None) };
@@ -111,6 +106,22 @@ pub(super) async fn run(client: &Client, typed: &str, ends_work: bool) -> Outcom
         output::line(&format!("ended {} of {name}", ended.text()))?;
     }
     Ok(Exit::Ok)
+}
+
+/// Warns if the name can still log in by its account. Returns true if it has an account, and no line in the token file.
+async fn warn_of_account(client: &Client, name: &str) -> bool {
+    let Some(group) = client.accounts_group().await else { return false };
+    // The node may be older, or get no answer from its directory service.
+    let account = client.get::<PersonAccount>(&format!("{PATH}/{}/account", encoded(name))).await.ok();
+    if account.as_ref().is_none_or(|account| account.is_member) {
+        output::print_notice(&format!(
+            "warning: as a member of the Unix group {group}, {name} can still log in, with the default role; \
+             to prevent that, run `sudo gpasswd -d {} {}` on each machine, or change your directory service",
+            quoted(name),
+            quoted(&group)
+        ));
+    }
+    account.is_some_and(|account| account.exists && !account.is_in_token_file)
 }
 
 /// Returns true if the token of this command is that of an admin with this name.
