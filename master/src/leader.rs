@@ -199,7 +199,7 @@ pub struct Master {
     pub(crate) unannounced: Option<Option<u64>>,
     /// The history queue is too long: new jobs are refused.
     pub(crate) overloaded: bool,
-    has_accounts: bool,
+    accounts: crate::AccountRecord,
     /// A `Forget` command is in flight. The value is the retention floor that it expects.
     pub(crate) forgetting: Option<u64>,
     /// The last end for which this leader has proposed `ForgetFiles`.
@@ -277,7 +277,7 @@ impl Master {
             opening: false,
             unannounced: None,
             overloaded: false,
-            has_accounts: ledger.has_accounts,
+            accounts: ledger.accounts.clone(),
             forgetting: None,
             forgetting_files: 0,
             retention: RetentionState::new(now_ms),

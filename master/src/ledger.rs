@@ -1,6 +1,7 @@
 //! The replicated state. Every node builds the same ledger from the same log entries. `apply` defines the commands.
 
 pub(crate) mod absences;
+pub(crate) mod accounts;
 mod apply;
 mod awaited;
 mod batches;
@@ -87,8 +88,7 @@ pub struct Ledger {
     pub(crate) people: Arc<People>,
     /// The names that have the role `own` in the leader's token file.
     pub(crate) own_names: Arc<BTreeSet<String>>,
-    /// Programs run only on nodes with accounts.
-    pub(crate) has_accounts: bool,
+    pub(crate) accounts: accounts::AccountRecord,
     pub(crate) secrets: secrets::Secrets,
     pub(crate) gateways: GatewaySessions,
     pub(crate) runs: BTreeMap<NodeId, protocol::runs::RunId>,

@@ -39,6 +39,7 @@ pub use leader::settings::MasterSettings;
 pub use leader::voters::Configuration;
 pub use leader::{Action, Master};
 pub use ledger::absences::AttemptWait;
+pub use ledger::accounts::AccountRecord;
 pub use ledger::people::People;
 pub use ledger::recodex::RecodexCounts;
 pub use ledger::retention::RetentionFloor;

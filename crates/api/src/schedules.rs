@@ -116,7 +116,7 @@ pub(super) async fn put(context: ApiContext, call: Call, body: Body) -> Reply {
         check_pause_end(&context, "paused_until").await?;
     }
     if call.flag("dry_run").map_err(Problem::not_accepted)? {
-        context.confine(schedule.jobs_mut());
+        context.confine(schedule.jobs_mut()).await?;
         return shown_unstored(&context, caller, schedule).await;
     }
     let has_new_job = stored.as_ref().is_some_and(|stored| stored.spec.job != schedule.job);

@@ -174,6 +174,13 @@ impl HttpSecurity {
         tokens.own_names().contains(name) || self.people.own_names.read().contains(name) || is_default()
     }
 
+    /// If members have the role `own` by default: the names in the token file, whose roles hold instead.
+    #[must_use]
+    pub fn own_unless(&self) -> Option<Arc<BTreeSet<String>>> {
+        let tokens = self.tokens.as_ref().filter(|_| self.members_role == Some(Role::Own))?;
+        Some(Arc::clone(&tokens.now().all_names))
+    }
+
     /// The role of a new person for whom none is asked: `submit`, or the lower one that the name has in the token file or as a member.
     #[must_use]
     pub fn role_of_new(&self, name: &str) -> Role {

@@ -31,6 +31,7 @@ pub struct TokenList {
     /// Whether some token has the role `own`.
     pub(crate) has_private: bool,
     own_names: Arc<BTreeSet<String>>,
+    pub(crate) all_names: Arc<BTreeSet<String>>,
 }
 
 impl TokenList {
@@ -93,7 +94,8 @@ impl TokenList {
         for name in names_with(Role::Submit).chain(names_with(Role::Admin)) {
             own_names.remove(name);
         }
-        Ok(Self { tokens, own, has_private, own_names: Arc::new(own_names) })
+        let all_names = Arc::new(tokens.values().filter_map(Token::name).map(String::from).collect());
+        Ok(Self { tokens, own, has_private, own_names: Arc::new(own_names), all_names })
     }
 
     /// The names whose highest role is `own`.

@@ -248,6 +248,12 @@ impl NodeCore {
                     master.set_own_names(&self.ledger, names);
                 }
             }
+            Input::OwnUnless(names) => {
+                self.settings.master.own_unless.clone_from(&names);
+                if let Some(master) = &mut self.master {
+                    master.set_own_unless(names);
+                }
+            }
             Input::Progress(progress) => self.worker.set_progress(progress),
             Input::Overloaded(overloaded) => {
                 self.overloaded = overloaded;

@@ -179,6 +179,8 @@ pub enum Input {
     CertificateExpiry(Option<u64>),
     /// The names that have the role `own` in this node's token file.
     OwnNames(std::sync::Arc<std::collections::BTreeSet<String>>),
+    /// See [`protocol::accounts::AccountRules::own_unless`].
+    OwnUnless(Option<std::sync::Arc<std::collections::BTreeSet<String>>>),
     /// The progress that programs on this node report: a complete list.
     Progress(Vec<protocol::Progress>),
     /// A snapshot begun by [`NodeCore::begin_snapshot`] is safe on disk. The log before it may leave memory, except for a margin.

@@ -42,7 +42,7 @@ pub struct Admitted {
 /// The steps are boxed to keep this future small, because thousands of requests may run at once.
 pub async fn submit(client: &NodeClient, mut request: Request, with_job: bool) -> Result<Admitted, Problem> {
     packages::check_size(request.jobs())?;
-    client.confine(request.jobs_mut());
+    client.confine(request.jobs_mut()).await?;
     remove_started_by(request.jobs_mut());
     if workdir::has_ids(&request) {
         Box::pin(workdir::bind(client, &mut request)).await;

@@ -213,6 +213,7 @@ impl NodeClient {
             headers: headers.into_iter().filter_map(header).collect(),
             hosts: member_hosts(view),
             nodes: self.known_nodes(view),
+            accounts: view.ledger.accounts().clone(),
         };
         *self.cached_view.lock() = Some((Instant::now(), Arc::new(cached)));
     }

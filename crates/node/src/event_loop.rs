@@ -303,14 +303,10 @@ impl EventLoop {
             self.next_tick = now + self.tick.saturating_sub(late.min(self.tick / 2));
             self.watch_disk(wall_ms);
             self.driver.report_ledger_use(&mut self.core);
-            if self.context.settings.accounts_group.is_some()
-                && self.core.level() >= protocol::accounts::LEVEL
-            {
-                self.context.handle.has_accounts.store(true, std::sync::atomic::Ordering::Relaxed);
-            }
             // Before the tick, in which schedules become due.
             if let Some(tokens) = &self.context.settings.security.tokens {
                 self.core.handle(Input::OwnNames(tokens.now().own_names()), wall_ms);
+                self.core.handle(Input::OwnUnless(self.context.settings.security.own_unless()), wall_ms);
             }
             self.core.handle(Input::Tick, wall_ms);
             if self.core.is_transferring() {

@@ -40,8 +40,6 @@ pub struct NodeHandle {
     pub environments: Arc<parking_lot::Mutex<Option<Arc<executor::Environments>>>>,
     /// The runners of accounts. `None` before the first run of the node.
     pub runners: Arc<parking_lot::Mutex<Option<Arc<executor::Runners>>>>,
-    /// Whether the node has accounts, and knows that the level of its cluster allows them.
-    pub has_accounts: Arc<std::sync::atomic::AtomicBool>,
     /// Job history, for jobs that have ended.
     pub history: storage::CurrentHistory,
     /// The numbers of the jobs.
@@ -86,7 +84,6 @@ impl NodeHandle {
             outputs: executor::AttemptOutputs::default(),
             environments: Arc::default(),
             runners: Arc::default(),
-            has_accounts: Arc::default(),
             history: storage::CurrentHistory::default(),
             files: crate::CurrentFiles::default(),
             members: crate::log_lines::KnownMembers::default(),

@@ -6,12 +6,17 @@
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
+
+use serde::{Deserialize, Serialize};
 
 use crate::{BUILT_IN_CLASSES, JobSpec, LAB_HEADER, LACKS_HEADER, Offer};
 
 /// The level from which on nodes report these headers, and the ledger knows whether the cluster has accounts.
 pub const LEVEL: u16 = 6;
-/// Why a cluster below that level refuses the setting.
+/// The level from which on the ledger has [`AccountRules`].
+pub const RULES_LEVEL: u16 = 7;
+/// Why a cluster below [`LEVEL`] refuses the setting.
 pub const TOO_EARLY: &str = "accounts work only after all nodes are updated to version 0.7 or newer";
 /// The account of the jobs that no token has named.
 pub const GUEST: &str = "understudy-guest";
@@ -30,6 +35,15 @@ pub fn is_header(name: &str) -> bool {
 #[must_use]
 pub fn header_of(account: &str, header: &str) -> String {
     format!("{HEADER}/{header}/{account}")
+}
+
+/// What the leader records of a cluster with accounts, so that all nodes decide alike.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AccountRules {
+    /// The classes whose programs some node runs under accounts.
+    pub classes: BTreeSet<String>,
+    /// Set if members have the role `own` by default: the names in the leader's token file, whose roles hold instead.
+    pub own_unless: Option<Arc<BTreeSet<String>>>,
 }
 
 /// Why a node cannot run a job under its account.

@@ -19,6 +19,9 @@ pub(super) fn weight_bytes(command: &Command) -> usize {
                 quotas.named.keys().map(|name| name.len() + fixed).sum()
             }
             Command::Configure(ClusterChange::OwnNames(names)) => names.len() * fixed,
+            Command::Configure(ClusterChange::AccountRules(rules)) => {
+                (rules.classes.len() + rules.own_unless.as_ref().map_or(0, |names| names.len())) * fixed
+            }
             Command::Fire(fire) => fire.name.len() + fire.slots.len() * 8,
             Command::SettleCalls { delivered, lost } => 8 * delivered.len() + 9 * lost.len(),
             Command::Finish { outcome, .. }

@@ -195,7 +195,7 @@ impl Master {
         let is_first = !peer.reported;
         let may_be_ephemeral = ledger.is_ephemeral(from) || ledger.member(from).is_none();
         peer.owes_lifetime = may_be_ephemeral && ledger.level() >= protocol::placement_hints::LEVEL;
-        peer.needs_accounts = self.has_accounts;
+        peer.needs_accounts = self.accounts.is_on;
         let effect = peer.on_report(report, now_ms, prefetch_ms);
         if effect == ReportEffect::Old {
             return;

@@ -35,6 +35,8 @@ pub struct MasterSettings {
     pub quotas: Arc<Quotas>,
     /// The names that have the role `own` in this node's token file.
     pub own_names: Arc<BTreeSet<String>>,
+    /// See [`protocol::accounts::AccountRules::own_unless`].
+    pub own_unless: Option<Arc<BTreeSet<String>>>,
     /// Length of one [`crate::Master::tick`].
     pub tick_ms: u64,
     /// Whether the leader runs jobs itself.
@@ -84,6 +86,7 @@ impl MasterSettings {
             lost_after: None,
             quotas: Arc::default(),
             own_names: Arc::default(),
+            own_unless: None,
             tick_ms,
             runs_jobs: RunsJobs::Auto,
             policy: Policy::Single,

@@ -104,7 +104,7 @@ impl Ledger {
     /// The definition with the isolation that the role of its submitter demands. `None` if it lacks none. Accounts take its place.
     pub(crate) fn with_isolation(&self, spec: &ScheduleSpec) -> Option<Arc<ScheduleSpec>> {
         let must_isolate =
-            self.level >= OWN_LEVEL && !self.has_accounts && self.has_role_own(&spec.job.submitter);
+            self.level >= OWN_LEVEL && !self.accounts.is_on && self.has_role_own(&spec.job.submitter);
         if !must_isolate || !spec.jobs().iter().any(|job| job.lacks_isolation()) {
             return None;
         }
@@ -118,7 +118,8 @@ impl Ledger {
     /// Says why a submitter with limits or the role `own` has no room for this definition.
     pub(crate) fn share_excess(&self, spec: &ScheduleSpec) -> Option<String> {
         let owner = spec.turn();
-        let is_bounded = *self.quotas.of(owner) != Quota::default() || self.has_role_own(&spec.job.submitter);
+        let is_own = self.has_role_own(&spec.job.submitter) || self.is_own_by_default(&spec.job.submitter);
+        let is_bounded = *self.quotas.of(owner) != Quota::default() || is_own;
         if self.level < OWNER_LEVEL || !is_bounded {
             return None;
         }

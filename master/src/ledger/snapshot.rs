@@ -4,7 +4,7 @@
 //!   Head │ Former │ Members │ [Draining] │ Gateway… │ Facts… │ Jobs… │ Keys… │ EndedKeys… │ Started… │ [Recodex] │
 //!   [Parents…] │ [Schedules…] │ [PauseEnds…] │ [Leaders] │ [Batches…] │ [Steps…] │ [LastBatches] │
 //!   [OwedCalls…] │ [LastCall] │ [FilesFloor] │ [Absences] │ [Ephemeral] │ [People] │ [Submitters…] │ [Secrets…] │
-//!   [Numbering] │ [Quotas] │ [Usage…] │ [OwnNames] │ [Runs] │ [Accounts] │ End
+//!   [Numbering] │ [Quotas] │ [Usage…] │ [OwnNames] │ [Runs] │ [Accounts] │ [AccountRules] │ End
 //! ```
 //!
 //! Jobs are in the order of acceptance. Equal ledgers give equal pieces. Each piece has a limited size, so neither side
@@ -120,6 +120,8 @@ enum SnapshotPart {
     Runs(BTreeMap<NodeId, protocol::runs::RunId>),
     /// From level 6 on, if the cluster has accounts.
     Accounts,
+    /// From level 7 on, if there are any.
+    AccountRules(Arc<protocol::accounts::AccountRules>),
 }
 
 /// The first piece.
@@ -236,7 +238,8 @@ impl Ledger {
         let usage = self.usage.iter().map(|(month, usage)| SnapshotPart::Usage(*month, Arc::clone(usage)));
         let own = (!self.own_names.is_empty()).then(|| SnapshotPart::OwnNames(Arc::clone(&self.own_names)));
         let runs = (!self.runs.is_empty()).then(|| SnapshotPart::Runs(self.runs.clone()));
-        let accounts = self.has_accounts.then_some(SnapshotPart::Accounts);
+        let accounts = self.accounts.is_on.then_some(SnapshotPart::Accounts);
+        let rules = Some(Arc::clone(&self.accounts.rules)).filter(|rules| *rules != Arc::default());
         let end = SnapshotPart::End(self.snapshot_totals());
         let before = [header, former, members].into_iter().chain(draining).chain(gateways).chain(facts);
         let after = keys.chain(ended).chain(started).chain(recodex).chain(parents).chain(schedules);
@@ -244,7 +247,7 @@ impl Ledger {
         let after = after.chain(calls).chain(last_call).chain(corrected).chain(files_floor);
         let after = after.chain(absences).chain(ephemeral).chain(people).chain(self.private_parts());
         let after = after.chain(numbering).chain(quotas).chain(usage).chain(own).chain(runs);
-        let after = after.chain(accounts).chain([end]);
+        let after = after.chain(accounts).chain(rules.map(SnapshotPart::AccountRules)).chain([end]);
         let encode = |part| protocol::codec::encode(&part);
         before.map(encode).chain(jobs).chain(after.map(encode))
     }
@@ -417,7 +420,10 @@ impl LedgerBuilder {
             SnapshotPart::People(all) => core::mem::replace(&mut self.ledger.people, all).version == 0,
             SnapshotPart::OwnNames(all) => core::mem::replace(&mut self.ledger.own_names, all).is_empty(),
             SnapshotPart::Runs(all) => core::mem::replace(&mut self.ledger.runs, all).is_empty(),
-            SnapshotPart::Accounts => !core::mem::replace(&mut self.ledger.has_accounts, true),
+            SnapshotPart::Accounts => !core::mem::replace(&mut self.ledger.accounts.is_on, true),
+            SnapshotPart::AccountRules(all) => {
+                core::mem::replace(&mut self.ledger.accounts.rules, all) == Arc::default()
+            }
             SnapshotPart::Started(starts) => {
                 starts.into_iter().all(|started| self.ledger.key_usage.restore(started))
             }

@@ -1,6 +1,6 @@
 //! Placement in a cluster whose jobs run under the accounts of their submitters.
 
-use protocol::accounts::{LEVEL, header_of};
+use protocol::accounts::{LEVEL, RULES_LEVEL, header_of};
 use protocol::limits::REPORT_MS;
 use protocol::{
     ClusterChange, Command, CommandBatch, JobSpec, JobState, LACKS_FOLDER_HEADER, LACKS_HEADER, NodeId,
@@ -69,7 +69,7 @@ fn a_node_without_accounts_gets_no_programs_also_from_a_leader_that_has_not_hear
     assert_eq!(scene.holder(built_in).map(|(node, _)| node), Some(BERT));
 
     assert!(scene.ledger.pieces().any(|piece| piece == [33]), "the piece keeps its bytes");
-    assert!(through_snapshot(&scene.ledger, Ledger::new()).has_accounts);
+    assert!(through_snapshot(&scene.ledger, Ledger::new()).accounts.is_on);
     scene.promote();
     scene.report(BERT);
     scene.process();
@@ -77,7 +77,7 @@ fn a_node_without_accounts_gets_no_programs_also_from_a_leader_that_has_not_hear
 
     scene.workers.get_mut(&CARL).unwrap().offer.headers.remove("understudy.accounts");
     scene.advance(2 * REPORT_MS);
-    assert!(!scene.ledger.has_accounts);
+    assert!(!scene.ledger.accounts.is_on);
     assert_eq!(scene.holder(jobs[4]).map(|(node, _)| node), Some(BERT));
 }
 
@@ -86,7 +86,7 @@ fn below_level_6_the_ledger_hears_nothing_of_accounts() {
     let mut scene = cluster(LEVEL - 1);
     let digest = scene.ledger.digest();
     set_accounts(&mut scene, CARL);
-    assert!(!scene.ledger.has_accounts && scene.ledger.digest() == digest);
+    assert!(!scene.ledger.accounts.is_on && scene.ledger.digest() == digest);
     let change = Command::Configure(ClusterChange::Accounts(true));
     assert_eq!(change.level(), LEVEL);
     assert!(protocol::codec::encode(&change).ends_with(&[10, 1]), "the command keeps its bytes");
@@ -104,4 +104,22 @@ fn the_schedules_of_the_role_own_are_isolated_only_without_accounts() {
     assert!(!is_isolated(&book));
     book.apply(Command::Configure(ClusterChange::Accounts(false)));
     assert!(is_isolated(&book));
+}
+
+#[test]
+fn from_level_7_the_classes_of_accounts_stay_recorded_while_their_node_is_unheard() {
+    for level in [RULES_LEVEL - 1, RULES_LEVEL] {
+        let mut scene = cluster(level);
+        scene.workers.get_mut(&CARL).unwrap().offer.classes.insert("render".into());
+        set_accounts(&mut scene, CARL);
+        let has_class = |ledger: &Ledger| ledger.accounts.rules.classes.contains("render");
+        scene.promote();
+        scene.report(BERT);
+        scene.process();
+        assert_eq!(has_class(&through_snapshot(&scene.ledger, Ledger::new())), level == RULES_LEVEL);
+
+        scene.workers.get_mut(&CARL).unwrap().offer.classes.remove("render");
+        scene.advance(2 * REPORT_MS);
+        assert!(!has_class(&scene.ledger));
+    }
 }

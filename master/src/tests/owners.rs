@@ -36,6 +36,25 @@ fn is_isolated(ledger: &Ledger, name: &str) -> bool {
 }
 
 #[test]
+fn the_schedules_of_a_member_with_the_default_role_own_are_bounded() {
+    let mut book = at_level(protocol::accounts::RULES_LEVEL);
+    let own_unless = Some(Arc::new(["in-file".into()].into()));
+    let rules = protocol::accounts::AccountRules { own_unless, ..Default::default() };
+    book.apply(Command::Configure(ClusterChange::AccountRules(Arc::new(rules))));
+    set_role(&mut book, "person", "submit");
+    for (name, is_bounded) in [("member", true), ("in-file", false), ("person", false), ("", false)] {
+        for number in 0..SUBMITTER_SCHEDULES {
+            assert_eq!(store(&mut book, &format!("{name}-{number}"), script_of(name)), None);
+        }
+        assert_eq!(
+            store(&mut book, &format!("{name}-more"), script_of(name)).is_some(),
+            is_bounded,
+            "{name}"
+        );
+    }
+}
+
+#[test]
 fn a_lowered_role_isolates_the_schedules_for_good_and_loses_no_time() {
     let mut book = at_level(4);
     store(&mut book, "backup", script_of("eva"));

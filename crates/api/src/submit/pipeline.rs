@@ -22,7 +22,7 @@ pub(crate) async fn run(context: ApiContext, call: Call, body: Body) -> Reply {
     let key = call.key().map_err(Problem::not_accepted)?;
     let (mut pipeline, fingerprint) = read(&context, &call, body).await.map_err(Problem::not_accepted)?;
     if call.flag("dry_run").map_err(Problem::not_accepted)? {
-        context.confine(&mut pipeline.steps);
+        context.confine(&mut pipeline.steps).await?;
         return dry_run(&context, &pipeline).await.map_err(Problem::not_accepted);
     }
     let mut round = pipeline.run(context.generate_ids(RUN_IDS)?);

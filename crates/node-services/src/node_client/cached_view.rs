@@ -17,6 +17,7 @@ pub struct CachedView {
     pub hosts: Vec<String>,
     /// What the nodes can run. May be slightly older than the rest.
     pub(crate) nodes: Arc<KnownNodes>,
+    pub(crate) accounts: master::AccountRecord,
 }
 
 /// The nodes as this node last knew them.

@@ -295,6 +295,7 @@ pub(crate) fn core_settings(
             lost_after: settings.lost_after,
             quotas: settings.quotas.clone(),
             own_names: settings.security.tokens.as_ref().map(|all| all.now().own_names()).unwrap_or_default(),
+            own_unless: settings.security.own_unless(),
             max_offers: settings.lab.max_offers,
             disk: settings.disk.thresholds(),
             calendar: crate::slots::CALENDAR,

@@ -6,6 +6,7 @@ use alloc::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::accounts::AccountRules;
 use crate::ids::NodeId;
 use crate::member::Member;
 use crate::quota::Quotas;
@@ -51,6 +52,8 @@ pub enum ClusterChange {
     },
     /// Sets whether programs run only on nodes with [accounts](crate::accounts).
     Accounts(bool),
+    /// Replaces these rules.
+    AccountRules(Arc<AccountRules>),
 }
 
 impl ClusterChange {
@@ -64,6 +67,7 @@ impl ClusterChange {
             Self::OwnNames(_) => crate::people::OWN_LEVEL,
             Self::Run { .. } => crate::runs::LEVEL,
             Self::Accounts(_) => crate::accounts::LEVEL,
+            Self::AccountRules(_) => crate::accounts::RULES_LEVEL,
         }
     }
 }

@@ -54,9 +54,10 @@ impl EntryApplier<'_> {
             }
             ClusterChange::Run { node, run } => self.ledger.record_run(*node, *run),
             ClusterChange::Accounts(has_accounts) => {
-                self.ledger.has_accounts = *has_accounts;
+                self.ledger.accounts.is_on = *has_accounts;
                 self.isolate_schedules();
             }
+            ClusterChange::AccountRules(rules) => self.ledger.accounts.rules = rules.clone(),
             ClusterChange::Lead { node, silent_ms } => self.lead(*node, *silent_ms)?,
         }
         Some(())
