@@ -251,7 +251,7 @@ pub(super) fn kept_fields(schedule: &Schedule) -> Vec<(String, String)> {
     let is_shown = |name: &str| match name {
         "payload" => has_payload,
         "args" => has_payload && typed_command(job).is_some(),
-        "file_metadata" | "nodes" | "workdir_id" => true,
+        "client_shell" | "file_metadata" | "nodes" | "workdir_id" => true,
         name => JOB_FIELDS.contains(&name),
     };
     let told = |(name, value): (&String, &Value)| {

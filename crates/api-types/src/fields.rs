@@ -89,6 +89,11 @@ requests! {
         /// first, unless `env` sets `PATH`. Like `user` and `home`, they do not count for the idempotency
         /// key.
         client_env: BTreeMap<String, String>,
+        /// The umask and the soft limit of the stack where the job was typed, as in `{"umask": "027", "stack":
+        /// 8388608}`; the stack may be `"unlimited"`. The program gets that umask, and that stack if it is
+        /// larger than the node's. Left out without accounts, and until all nodes are updated. It counts
+        /// neither for the idempotency key nor for the cache.
+        client_shell: Option<Value>,
         /// `node`: the program gets the home folder of the node's user as `HOME`. Ignored under isolation, if
         /// that folder lies in the data folder, and if it is `/` or `/var/lib/understudy` with the data below
         /// it. Default: the job's own folder.

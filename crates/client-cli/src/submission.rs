@@ -3,6 +3,7 @@
 pub(crate) mod after;
 pub mod cache;
 pub(crate) mod client_fields;
+pub(crate) mod client_shell;
 pub(crate) mod environment;
 pub mod files;
 pub(crate) mod items;

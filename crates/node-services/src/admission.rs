@@ -68,6 +68,7 @@ pub async fn submit(client: &NodeClient, mut request: Request, with_job: bool) -
         }
         if level::has_client_fields(&request) {
             Box::pin(level::fit_client_fields(client, &mut request)).await;
+            Box::pin(level::fit_client_shell(client, &mut request)).await?;
         }
         if request.jobs().iter().any(|job| !job.extensions.stored_files.is_empty())
             && let Err(unplaced) = Box::pin(files::place(client, &mut request)).await

@@ -76,6 +76,10 @@ codes! {
     InterpreterMissing "interpreter-missing",
     /// The node lacks the user's environment of Python.
     EnvironmentMissing "environment-missing",
+    /// Under accounts, a job does not get the `PATH`, the group or the umask of the shell in which it was typed.
+    LoginDiffers "login-differs",
+    /// The home folder of a job's account is missing on its node, and the files that the job wrote there are deleted.
+    HomeMissing "home-missing",
     /// A job succeeded in a `workdir` in which a failed attempt had run before.
     RepeatedInWorkdir "repeated-in-workdir",
     /// A job for the current folder runs in the folder that another machine has under that path.
@@ -184,6 +188,8 @@ codes! {
     DataDiffers "data-differs",
     /// A node that is neither drained nor ephemeral does not answer.
     NodeDown "node-down",
+    /// In a cluster with accounts, no program of a member can start on a node.
+    NoMemberJobs "no-member-jobs",
 }
 
 impl WarningCode {

@@ -39,11 +39,15 @@ pub struct Origin {
     pub host: String,
     pub folder: String,
     pub umask: u32,
+    /// The value of that field of the job.
+    pub client_shell: Option<Value>,
     pub environment: Variables,
     /// Called only for `--begin`, because the search for the time zone reads all folders of its database.
     pub now: fn() -> ZonedDateTime,
     /// Whether warnings of ignored options go to the job's file, because no terminal shows them.
     pub warns_in_file: bool,
+    /// A further warning for that file.
+    pub unseen_warning: Option<api_types::Warning>,
 }
 
 impl Origin {
@@ -196,6 +200,7 @@ impl Request {
         if origin.warns_in_file && !launch.is_step {
             launch.unseen_warnings = ignored.noticeable();
         }
+        launch.unseen_warnings.extend(origin.unseen_warning.clone().filter(|_| !launch.is_step));
         let environment = origin.inherited();
         let mut private_env = sbatch::exported(options, &environment);
         let mut arguments = work.arguments.clone();
@@ -232,6 +237,9 @@ impl Request {
             if let Some(value) = value {
                 fields[name] = value.into();
             }
+        }
+        if let Some(shell) = &origin.client_shell {
+            fields[protocol::client_shell::FIELD] = shell.clone();
         }
         // Nodes before 0.5.0 refuse these fields, even empty ones.
         for (name, names) in [("nodes", choice.wanted), ("exclude_nodes", choice.excluded)] {

@@ -53,6 +53,8 @@ fn body_after(directive: &str, nodes: &[Node], records: &[Record]) -> Result<Val
         environment,
         now,
         warns_in_file: true,
+        unseen_warning: None,
+        client_shell: None,
     };
     let script = format!("#!/bin/sh\n#SBATCH {directive}\n").into_bytes();
     let options = sbatch::with_directives(Default::default(), &script, &origin.environment)?;
@@ -112,6 +114,8 @@ fn values_of_export_reach_the_step_of_srun_and_are_only_in_private_env() {
         environment: Variables::new(),
         now,
         warns_in_file: true,
+        unseen_warning: None,
+        client_shell: None,
     };
     for (typed, list) in [
         ("-ln2 --export=ALL,A=sesame", "ALL,A=sesame"),

@@ -67,6 +67,16 @@ pub fn catches_signal(proc: &Path, pid: i32, signal: i32) -> bool {
     is_in_mask(&proc.join(pid.to_string()), "SigCgt:", signal)
 }
 
+/// The umask of this process. It is the strictest for a moment, because reading it means setting it.
+#[must_use]
+pub fn umask() -> u32 {
+    use nix::sys::stat::{Mode, umask};
+
+    let mask = umask(Mode::S_IRWXG | Mode::S_IRWXO);
+    umask(mask);
+    mask.bits()
+}
+
 /// Whether this process ignores SIGHUP, as it does under `nohup`.
 pub fn ignores_hangup() -> bool {
     const SIGHUP: i32 = 1;

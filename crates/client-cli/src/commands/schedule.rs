@@ -25,7 +25,7 @@ use crate::submission::files::current_folder;
 use crate::submission::job_flags::{JobFlags, StdinNotice, is_program};
 use crate::submission::job_options::JobOptions;
 use crate::submission::start_times::parse_until;
-use crate::submission::{client_fields, environment, shell_text};
+use crate::submission::{client_fields, client_shell, environment, shell_text};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, cell, row, safe};
 use crate::terminal::warnings;
@@ -164,6 +164,7 @@ async fn add(client: &Client, mut flags: AddFlags) -> Outcome {
     let mut fields = job.body(client, StdinNotice::Silent).await?;
     job.options.after.add_to(client, &mut fields).await?;
     environment::warn_if_ignored(&fields, fields.payload.as_deref(), job.options.files.allows_here());
+    fields.client_shell = client_shell::for_job(client, &fields).await;
     let body = ScheduleFields {
         cron,
         job: fields,

@@ -91,15 +91,11 @@ pub(crate) fn own() -> Option<&'static OwnLogin> {
 
 /// The primary group of this account, if it is a member on this machine.
 pub(crate) fn usual_group() -> Option<u32> {
-    match own() {
-        Some(login) => login.gid,
-        None => ask_now()?.gid,
+    if let Some(login) = own() {
+        return login.gid;
     }
-}
-
-fn ask_now() -> Option<AccountLogin> {
     match LoginAnswer::ask(Path::new(LOGIN_SOCKET), false) {
-        Ok(LoginAnswer::Login(login)) => Some(login),
+        Ok(LoginAnswer::Login(login)) => login.gid,
         _ => None,
     }
 }

@@ -133,6 +133,10 @@ impl Client {
         nodes.items.iter().find_map(|node| node.accounts.as_deref().map(output::safe))
     }
 
+    pub(crate) async fn has_accounts(&self) -> bool {
+        account_login::own().is_some() || (self.has_token() && self.accounts_group().await.is_some())
+    }
+
     /// The name of the token, if it has one.
     pub(crate) async fn token_name(&self) -> Result<Option<String>, ApiError> {
         if !self.has_token() {

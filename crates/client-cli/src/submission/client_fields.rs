@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api_types::JobFields;
+use each::json_bytes;
 use http_service::{ApiError, ApiRequest};
+use protocol::limits::BATCH_BODY_BYTES;
 use protocol::submit::{CLIENT_FIELDS, EXCLUDE_FIELD, remove_client_fields};
-use protocol::{file_metadata, workdir_id};
+use protocol::{client_shell, file_metadata, workdir_id};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::requests::client::Client;
 use crate::selection::person;
@@ -50,13 +52,20 @@ pub(crate) async fn send<T: DeserializeOwned>(
     send_as(client, ApiRequest::post(path, key).with_wait(wait), body).await
 }
 
-/// Like [`send`], with any method. Only nodes before 0.6.0 need the second try.
+/// Like [`send`], with any method. Nodes before 0.8.0 need a second try, and those before 0.6.0 a third.
 pub(crate) async fn send_as<T: DeserializeOwned>(
     client: &Client,
     request: ApiRequest<'_>,
     mut body: Value,
 ) -> Result<T, ApiError> {
-    match client.send(request.clone(), Some(&body)).await {
+    let mut answer = client.send(request.clone(), Some(&body)).await;
+    if let Err(ApiError::Refused(problem)) = &answer
+        && problem.errors.iter().any(|error| error.field.ends_with(client_shell::FIELD))
+    {
+        remove_from(&mut body, remove_shell);
+        answer = client.send(request.clone(), Some(&body)).await;
+    }
+    match answer {
         Err(ApiError::Refused(problem))
             if is_about_them(problem.errors.iter().map(|error| &*error.field)) =>
         {
@@ -76,6 +85,24 @@ pub(crate) async fn send_as<T: DeserializeOwned>(
 
 pub(crate) fn remove_metadata(job: &mut Value) {
     job.as_object_mut().and_then(|fields| fields.remove(file_metadata::FIELD));
+}
+
+fn remove_shell(job: &mut Value) {
+    job.as_object_mut().and_then(|fields| fields.remove(client_shell::FIELD));
+}
+
+/// Gives a field to each job of a batch. This comes last, so that it changes nothing else of the request. Returns false, and changes
+/// nothing, if the batch would become too large.
+pub(crate) fn add_to_jobs(batch: &mut Value, field: &str, value: &Value) -> bool {
+    let bytes = json_bytes(batch);
+    let Some(jobs) = batch["jobs"].as_array_mut() else { return true };
+    if bytes + jobs.len() * json_bytes(&json!({field: value})) > BATCH_BODY_BYTES {
+        return false;
+    }
+    for job in jobs {
+        job[field] = value.clone();
+    }
+    true
 }
 
 /// Removes the fields that 0.5.0 does not know.
@@ -100,8 +127,10 @@ fn is_about_them<'a>(mut refused: impl Iterator<Item = &'a str>) -> bool {
 /// Removes the fields from a job, from those of a batch or pipeline, and from those of a schedule.
 fn remove_from(body: &mut Value, remove: fn(&mut Value)) {
     remove(body);
-    if let Some(job) = body.get_mut("job") {
-        remove(job);
+    for part in ["job", "common"] {
+        if let Some(job) = body.get_mut(part) {
+            remove(job);
+        }
     }
     for list in ["/jobs", "/steps", "/pipeline/steps"] {
         if let Some(jobs) = body.pointer_mut(list).and_then(Value::as_array_mut) {
@@ -112,8 +141,6 @@ fn remove_from(body: &mut Value, remove: fn(&mut Value)) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

@@ -18,7 +18,7 @@ use crate::submission::files::{inputs, read_script};
 use crate::submission::job_options::JobOptions;
 use crate::submission::start_times::start_notice;
 use crate::submission::stdin::{self, Source};
-use crate::submission::{client_fields, environment, on_interrupt, script_name, shell_text};
+use crate::submission::{client_fields, client_shell, environment, on_interrupt, script_name, shell_text};
 use crate::terminal::exit::Failure;
 use crate::terminal::{notes, output, warnings};
 
@@ -70,6 +70,7 @@ pub(crate) async fn submit(
     let mut body = flags.body(client, notice).await?;
     flags.options.after.add_to(client, &mut body).await?;
     environment::warn_if_ignored(&body, body.payload.as_deref(), flags.options.files.allows_here());
+    body.client_shell = client_shell::for_job(client, &body).await;
     // Only `run` and `exec` print these notices, and only they pass on the output.
     body.whole_output = notice == StdinNotice::Print;
     let job = on_interrupt::track(client, flags.send(client, "/api/v1/jobs", to_json(&body), None)).await?;

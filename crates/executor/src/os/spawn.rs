@@ -12,9 +12,12 @@ use std::ptr::null;
 use nix::errno::Errno;
 use nix::libc;
 use nix::sched::{CloneFlags, clone};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
+use nix::sys::stat::{Mode, umask};
 use nix::sys::wait::waitpid;
 use nix::unistd::{Pid, dup2_stderr, dup2_stdin, dup2_stdout, setpgid};
+use protocol::client_shell::ClientShell;
 
 use super::attempt_cgroup::AttemptCgroup;
 
@@ -32,6 +35,7 @@ pub(crate) struct NewProcess<'a> {
     pub(crate) group: i32,
     /// Added to the caller's nice value.
     pub(crate) nice: u8,
+    pub(crate) shell: Option<ClientShell>,
     pub(crate) cgroup: Option<&'a AttemptCgroup>,
     /// A fork copies the caller's page tables, which takes longer than a short program. Only with it do `nice` and `cgroup` apply,
     /// is a name looked up in `PATH`, and does a shell run a script without a `#!` line.
@@ -66,6 +70,7 @@ impl NewProcess<'_> {
             dup2_stderr(self.streams[2])?;
             setpgid(Pid::from_raw(0), Pid::from_raw(self.group))?;
             SigSet::empty().thread_set_mask()?;
+            self.shell.map_or(Ok(()), inherit)?;
             // SAFETY: this installs no handler. Rust programs ignore the signal, and the program must not.
             unsafe { signal(Signal::SIGPIPE, SigHandler::SigDfl) }?;
             // SAFETY: both lists point into `texts`, and end with a null pointer.
@@ -92,7 +97,9 @@ impl NewProcess<'_> {
         command.arg0(words[0]).args(&words[1..]).env_clear().envs(&self.env);
         command.stdin(stdin?).stdout(stdout?).stderr(stderr?).process_group(self.group);
         let (nice, procs_file) = (self.nice, self.cgroup.map(AttemptCgroup::procs_file));
+        let shell = self.shell;
         let prepare = move || {
+            shell.map_or(Ok(()), inherit)?;
             SigSet::empty().thread_set_mask()?;
             // The caller could not raise its own priority again.
             rustix::process::nice(nice.into())?;
@@ -103,4 +110,11 @@ impl NewProcess<'_> {
         unsafe { command.pre_exec(prepare) };
         Ok(Pid::from_raw(command.spawn()?.id().cast_signed()))
     }
+}
+
+/// Gives this process the umask, and raises its stack as far as the hard limit allows. Makes only system calls.
+fn inherit(shell: ClientShell) -> nix::Result<()> {
+    umask(Mode::from_bits_truncate(shell.umask));
+    let (soft_limit, hard_limit) = getrlimit(Resource::RLIMIT_STACK)?;
+    setrlimit(Resource::RLIMIT_STACK, shell.stack_bytes.clamp(soft_limit, hard_limit), hard_limit)
 }

@@ -41,7 +41,9 @@ impl Caller {
         // A memory limit and `nice` are those of a process, and secrets would stay in it.
         let needs_process = memory_bytes > 0 || job.nice > 0 || !job.secrets.is_empty();
         let is_reused = job.client_env.contains_key(REUSE_VARIABLE) && !needs_process;
-        Self { identity: codec::encode(&(&spec.submitter, &job.user, &job.workdir, is_reused)), is_reused }
+        let identity =
+            codec::encode(&(&spec.submitter, &job.user, &job.workdir, job.client_shell, is_reused));
+        Self { identity, is_reused }
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
+use protocol::client_shell::ClientShell;
 use protocol::{Warning, numbering};
 use serde::{Deserialize, Serialize};
 
@@ -75,6 +76,8 @@ pub(crate) struct Limits {
     pub(crate) open_files: Option<u64>,
     /// Added to the nice value that the program inherits.
     pub(crate) nice: u8,
+    /// `None` means the umask and the stack of the supervisor.
+    pub(crate) shell: Option<ClientShell>,
     /// Time between TERM and KILL. `None` means [`GRACE_PERIOD`].
     pub(crate) kill_grace: Option<Duration>,
     /// Running time after which a program that has got TERM gets KILL, whatever is left of its grace period.

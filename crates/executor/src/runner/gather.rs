@@ -213,6 +213,7 @@ impl Runner {
             cgroup: self.scratch.cgroups.clone().map(named),
             open_files: system::open_files::limit_at_start(),
             nice: spec.extensions.nice,
+            shell: spec.extensions.client_shell.filter(|_| self.settings.is_of_account),
             kill_grace: spec.extensions.kill_grace_ms.map(Duration::from_millis),
             kill_after: spec.extensions.kill_after_ms.map(Duration::from_millis),
             is_ephemeral: self.settings.is_ephemeral,

@@ -177,6 +177,7 @@ impl ServerProcess {
             env: process.env.clone(),
             streams,
             nice: 0,
+            shell: process.shell,
             cgroup: None,
             forks: false,
         };

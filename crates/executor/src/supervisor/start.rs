@@ -75,8 +75,8 @@ pub(super) fn new_process<'a>(
     cgroup: Option<&'a AttemptCgroup>,
 ) -> NewProcess<'a> {
     let env = plan.env.iter().map(|(name, value)| (name.as_ref(), value.as_ref())).collect();
-    let nice = plan.limits.nice;
-    NewProcess { env, streams, group: 0, nice, cgroup, forks: cgroup.is_some() || nice > 0 }
+    let (nice, shell) = (plan.limits.nice, plan.limits.shell);
+    NewProcess { env, streams, group: 0, nice, shell, cgroup, forks: cgroup.is_some() || nice > 0 }
 }
 
 /// Starts a job or an item in the current folder. Once its script is written to `script`, `fork` may start it instead.

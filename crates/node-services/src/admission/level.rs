@@ -8,7 +8,7 @@ use api_types::chunk::compact;
 use http_service::{Problem, ProblemKind};
 use protocol::level::{BATCH_LEVEL, CLIENT_FIELDS_LEVEL, EXCLUDE_LEVEL};
 use protocol::submit::{CLIENT_FIELDS, FieldError};
-use protocol::{Batch, JobSpec, Request, ScheduleOrder, file_metadata};
+use protocol::{Batch, JobSpec, Request, ScheduleOrder, client_shell, file_metadata};
 
 use crate::NodeClient;
 
@@ -51,9 +51,32 @@ fn asked_fields(spec: &JobSpec) -> impl Iterator<Item = (&'static str, u16)> + u
 
 /// Whether some job of a request has fields that its program added by itself.
 pub(super) fn has_client_fields(request: &Request) -> bool {
-    let has_any =
-        |spec: &Arc<JobSpec>| spec.extensions.has_client_fields() || has_metadata(spec) || has_exclude(spec);
+    let has_any = |spec: &Arc<JobSpec>| {
+        spec.extensions.has_client_fields() || has_metadata(spec) || has_exclude(spec) || has_shell(spec)
+    };
     request.jobs().iter().any(has_any)
+}
+
+fn has_shell(spec: &Arc<JobSpec>) -> bool {
+    spec.extensions.client_shell.is_some() || spec.extensions.steps.iter().any(has_shell)
+}
+
+fn clear_shell(spec: &mut Arc<JobSpec>) {
+    let job = &mut Arc::make_mut(spec).extensions;
+    job.client_shell = None;
+    job.steps.iter_mut().for_each(clear_shell);
+}
+
+/// Removes [`client_shell`] unless the cluster knows it, and has accounts.
+pub(super) async fn fit_client_shell(client: &NodeClient, request: &mut Request) -> Result<(), Problem> {
+    if !request.jobs().iter().any(has_shell) {
+        return Ok(());
+    }
+    let has_accounts = client.account_record(|record| record.is_on).await?.is_on;
+    if !has_accounts || !client.allows(client_shell::LEVEL).await {
+        request.jobs_mut().iter_mut().for_each(clear_shell);
+    }
+    Ok(())
 }
 
 fn has_exclude(spec: &Arc<JobSpec>) -> bool {

@@ -58,6 +58,7 @@
 //! | 6 | [`crate::runs`]: [`crate::ClusterChange::Run`], [`crate::ToNode::OldDisk`] |
 //! | 6 | [`DIGEST_LEVEL`]: the present digest in each report, and the header `understudy.diverged` in the roster |
 //! | 6 | [`crate::accounts`]: their headers, and [`crate::ClusterChange::Accounts`], with which no schedule becomes `isolated` |
+//! | 7 | [`crate::client_shell`]: that field of a job |
 //! | 7 | [`crate::ClusterChange::AccountRules`], with which the schedules of all members who have the role `own` are bounded |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is

@@ -123,6 +123,7 @@ mod tests {
             job.extensions.client_env.insert("VIRTUAL_ENV".to_string(), "/srv".to_string());
             job.extensions.node_home = true;
             job.extensions.whole_output = true;
+            job.extensions.client_shell = Some(crate::client_shell::ClientShell { umask: 2, stack_bytes: 1 });
         });
         assert_eq!(same, job().cache_key(), "none of this changes the result");
     }

@@ -30,6 +30,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::absence::{self, LostAfter};
+use crate::client_shell::{self, ClientShell};
 use crate::file_metadata::{self, FileMetadata};
 use crate::ids::{JobId, NodeId};
 use crate::inputs::{self, InputSource, Section};
@@ -165,6 +166,8 @@ extensions! {
     Packages packages: Option<Arc<Packages>>, level packages::LEVEL, cached true;
     /// Whether other jobs of the batch are likely to have the same ([`crate::sharing`]).
     SharesPackages shares_packages: bool, level packages::LEVEL, cached false, as "packages";
+    /// The umask and the stack of the shell in which the job was typed.
+    ClientShell client_shell: Option<ClientShell>, level client_shell::LEVEL, cached false;
     /// Any text.
     [feature "next-level"]
     Note note: Option<String>, level crate::LEVEL, cached false;

@@ -13,6 +13,7 @@ use serde_json::{Map, Value};
 
 use super::FieldError;
 use super::reader::FieldReader;
+use crate::client_shell::{self, ClientShell};
 use crate::job_extensions::JobExtensions;
 use crate::limits::{EXCLUDE_BYTES, HEADERS_BYTES};
 use crate::workdir_id::{self, WorkdirId};
@@ -28,13 +29,12 @@ pub const EXCLUDE_FIELD: &str = "exclude";
 /// The value of `home` for the home folder of the node's user.
 pub(super) const NODE_HOME: &str = "node";
 
-/// Removes these fields, [`EXCLUDE_FIELD`], the [id of the folder](workdir_id) and the [metadata of files](crate::file_metadata) from a
-/// job, for the [fingerprint](super::fingerprint) of its request.
+/// Removes these fields, [`EXCLUDE_FIELD`], the [id of the folder](workdir_id), the [metadata of files](crate::file_metadata) and the
+/// [shell](client_shell) from a job, for the [fingerprint](super::fingerprint) of its request.
 pub fn remove_client_fields(job: &mut Value) {
     if let Value::Object(fields) = job {
-        for name in
-            CLIENT_FIELDS.into_iter().chain([EXCLUDE_FIELD, workdir_id::FIELD, crate::file_metadata::FIELD])
-        {
+        let later = [EXCLUDE_FIELD, workdir_id::FIELD, crate::file_metadata::FIELD, client_shell::FIELD];
+        for name in CLIENT_FIELDS.into_iter().chain(later) {
             fields.remove(name);
         }
     }
@@ -116,6 +116,15 @@ impl FieldReader<'_> {
         variables
     }
 
+    pub(super) fn client_shell(&mut self) -> Option<ClientShell> {
+        let shell = ClientShell::parse(self.get(client_shell::FIELD)?);
+        if shell.is_none() {
+            let detail = r#"must be an object such as {"umask": "027", "stack": "unlimited"}, or with the stack in bytes"#;
+            self.add_error(client_shell::FIELD, detail.into(), None);
+        }
+        shell
+    }
+
     /// Reads `exclude`. It may have more entries than other lists, as a `.gitignore` does.
     pub(super) fn exclude(&mut self) -> Vec<String> {
         let Some(value) = self.get(EXCLUDE_FIELD) else { return Vec::new() };
@@ -170,6 +179,11 @@ mod tests {
         assert_eq!(wrong("client_env", json!({"A": "x".repeat(HEADERS_BYTES)})), ["client_env"]);
         assert_eq!(wrong("client_env", json!({"a=b": "x"})), ["client_env.a=b"]);
         assert_eq!(wrong("client_env", json!("x")), ["client_env"]);
+        for shell in
+            [json!({"umask": "1000", "stack": 1}), json!({"umask": 22, "stack": 1}), json!({"umask": "022"})]
+        {
+            assert_eq!(wrong("client_shell", shell), ["client_shell"]);
+        }
         assert_eq!(wrong("exclude", json!(["x".repeat(EXCLUDE_BYTES)])), ["exclude"]);
     }
 
@@ -181,7 +195,7 @@ mod tests {
         };
         let plain = json!({"class": "sh", "env": {"A": "b"}});
         let added = json!({"class": "sh", "env": {"A": "b"}, "user": "a", "client_env": {"C": "d"}, "home": "node",
-                "whole_output": true, "exclude": [".git"]});
+                "whole_output": true, "exclude": [".git"], "client_shell": {"umask": "077", "stack": 1}});
         assert_eq!(fingerprint(added), fingerprint(plain.clone()));
         assert_eq!(
             fingerprint(plain.clone()),

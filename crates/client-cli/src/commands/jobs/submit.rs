@@ -8,6 +8,7 @@ use each::chunks::{self, ChunkSize};
 use serde_json::{Map, Value, json};
 
 use crate::requests::client::Client;
+use crate::submission::client_shell;
 use crate::submission::files::{current_folder, read_script};
 use crate::submission::job_flags::{JobFlags, StdinNotice, print_start, submit};
 use crate::submission::webhook::CalledPer;
@@ -97,6 +98,7 @@ async fn submit_each(
     let of_file = script.as_ref().and_then(|script| script.get("payload")?.as_str());
     let allows_here = own_inputs.is_empty() && flags.options.files.allows_here();
     environment::warn_if_ignored(&job, of_file.or(job.payload.as_deref()), allows_here);
+    let shell = client_shell::for_job(client, &job).await;
     // The cluster does not see the script of a chunk as a payload.
     if let Some((path, text)) = flags.script.as_ref().zip(of_file)
         && packing.is_some()
@@ -122,6 +124,9 @@ async fn submit_each(
     items::add_exclude(&mut batch, &exclude);
     if let Some(id) = workdir_id {
         current_folder::add_id(&mut batch, &id);
+    }
+    if let Some(shell) = shell {
+        client_shell::add_to_batch(client, &mut batch, &shell).await;
     }
     let response: Answer<AcceptedBatch> = flags.send(client, "/api/v1/jobs/batch", batch, older).await?;
     flags.print_warnings(&response.warnings, response.warning.as_ref());

@@ -286,7 +286,7 @@ impl AddCommand {
     /// Names the fields that no flag has written.
     fn note_the_rest(&mut self, is_typed: bool) {
         let is_implied = |field: &str| {
-            matches!(field, "user" | "home" | "whole_output" | "workdir_id")
+            matches!(field, "user" | "home" | "whole_output" | "workdir_id" | "client_shell")
                 || is_typed && matches!(field, "class" | "payload")
         };
         for (field, value) in &self.job {
@@ -377,7 +377,7 @@ mod tests {
     #[test]
     fn every_field_of_a_job_has_its_flag_or_is_known_to_have_none() {
         let written_by_hand = "class payload payload_base64 stdin stdin_base64 args env client_env files file_metadata exclude isolated \
-            if_unsatisfiable at_most_once webhook user home whole_output workdir_id packages";
+            if_unsatisfiable at_most_once webhook user home whole_output workdir_id client_shell packages";
         let without_flag = "max_lost private_env credential";
         let not_in_schedules = "run_at after input_from ref held cache";
         let mut known: Vec<&str> = FLAGS.iter().filter_map(|(path, _)| path.split('.').next()).collect();

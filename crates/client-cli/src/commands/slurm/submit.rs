@@ -5,7 +5,6 @@ use std::io::{self, IsTerminal as _, Read};
 
 use api_types::{AcceptedBatch, Batch, Job, Warning};
 use http_service::ApiRequest;
-use nix::sys::stat::{Mode, umask};
 use protocol::WarningCode;
 use protocol::limits::PAYLOAD_BYTES;
 use slurm::dependency::{Dependencies, Parents};
@@ -21,7 +20,7 @@ use crate::requests::client::{Client, PATIENCE, new_key};
 use crate::requests::routes;
 use crate::results::{ends, follow, whole_output};
 use crate::selection::lookup::parse_id;
-use crate::submission::stdin;
+use crate::submission::{client_fields, client_shell, stdin};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::{output, warnings};
 
@@ -70,11 +69,9 @@ fn read(source: impl Read) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn origin(options: &Options) -> Result<Origin, Failure> {
+fn origin(client: &Client, options: &Options, group: Option<&Warning>) -> Result<Origin, Failure> {
     let folder = std::env::current_dir().map_err(about("the current folder"))?;
     let folder = folder.to_str().ok_or("its name is not UTF-8").map_err(about(&folder))?.into();
-    let mask = umask(Mode::S_IRWXO);
-    umask(mask);
     let mut environment = environment();
     // In a chain of jobs, `PATH` would grow with each one.
     if let (Some(job), Some(path)) = (Running::around_this_process(), environment.get_mut("PATH")) {
@@ -84,9 +81,13 @@ fn origin(options: &Options) -> Result<Origin, Failure> {
         user: user(),
         host: host(),
         folder,
-        umask: mask.bits(),
+        umask: system::processes::umask(),
+        client_shell: client_shell::current(client),
         environment,
         now: jiff::ZonedDateTime::now,
+        unseen_warning: group
+            .cloned()
+            .filter(|warning| !shows_warnings(options) && !warnings::is_silenced(&warning.code)),
         warns_in_file: !shows_warnings(options) && !warnings::is_silenced(WarningCode::IgnoredOption.name()),
     })
 }
@@ -138,19 +139,20 @@ async fn submit(
     let options = &with_host_files(options);
     let nodes =
         if request::depends_on_nodes(options)? { routes::reported(client).await? } else { Vec::new() };
-    let request = Request::new(options, work, &origin(options)?, &nodes)?;
+    let group = client_shell::group_warning(client).await;
+    let request = Request::new(options, work, &origin(client, options, group.as_ref())?, &nodes)?;
+    warn(command, options, group.as_slice());
     warn(command, options, &request.ignored.all());
     warn(command, options, slurm::mpi::script_warning(&work.script).as_slice());
     let (is_array, key) = (request.is_array(), new_key()?);
     let folder = request.workdir().to_string();
     let parents = parents(client, options, request.name()).await?;
     let body = request.body(&parents, &key);
-    let post = |path| ApiRequest::post(path, &key).body(&body).with_patience(PATIENCE);
     let (id, number, released, mut warnings) = if is_array {
-        let batch: AcceptedBatch = client.api.json(post("/api/v1/jobs/batch")).await?;
+        let batch: AcceptedBatch = client_fields::send(client, "/api/v1/jobs/batch", &key, body).await?;
         (batch.batch.unwrap_or_default(), batch.first_number, batch.warning, batch.warnings)
     } else {
-        let job: Job = client.api.json(post("/api/v1/jobs")).await?;
+        let job: Job = client_fields::send(client, "/api/v1/jobs", &key, body).await?;
         (job.id, job.number, job.warning, job.warnings)
     };
     // Nodes before 0.5.0 send only the field `warning`.

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 use file_store::archive::EntryKind;
 use file_store::metadata;
-use nix::sys::stat::{Mode, umask};
 use protocol::FileMetadata;
 use protocol::WarningCode;
 use protocol::file_metadata::MODE_BITS;
@@ -36,9 +35,7 @@ pub(super) struct Change {
 impl Attributes {
     pub(super) fn new() -> Self {
         // It can only be read by setting it.
-        let mask = umask(Mode::S_IRWXG | Mode::S_IRWXO);
-        umask(mask);
-        Self { umask: mask.bits(), changes: Vec::new() }
+        Self { umask: system::processes::umask(), changes: Vec::new() }
     }
 
     pub(super) fn push(&mut self, change: Change) {

@@ -3,13 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use api_types::Schedule;
-use each::json_bytes;
 use protocol::WarningCode;
-use protocol::limits::BATCH_BODY_BYTES;
 use protocol::workdir_id::{FIELD, FileSystem, SeenFolder, WorkdirId};
 use serde_json::{Value, json};
 use system::FolderFacts;
 
+use crate::submission::client_fields::add_to_jobs;
 use crate::terminal::output::safe;
 use crate::terminal::warnings;
 
@@ -32,18 +31,12 @@ pub(super) fn id(path: &str) -> Option<String> {
     Some(WorkdirId::new(path, system::machine::host_name(), folder).text())
 }
 
-/// Gives the id to each job of a batch. This comes last, so that it changes nothing else of the request.
+/// Gives the id to each job of a batch.
 pub(crate) fn add_id(batch: &mut Value, id: &str) {
-    let bytes = json_bytes(batch);
-    let Some(jobs) = batch["jobs"].as_array_mut() else { return };
-    let added_bytes = json_bytes(&json!({FIELD: id}));
-    if bytes + jobs.len() * added_bytes > BATCH_BODY_BYTES {
+    if !add_to_jobs(batch, FIELD, &json!(id)) {
         let text = "the batch is too large to say which machine's folder it means, so its jobs run in any folder with this path; \
                     split it, or accept that with --anywhere";
-        return warnings::warn(WarningCode::OtherFolder, text);
-    }
-    for job in jobs {
-        job[FIELD] = json!(id);
+        warnings::warn(WarningCode::OtherFolder, text);
     }
 }
 

@@ -217,6 +217,13 @@ fn what_programs_add_keeps_its_bytes() {
 }
 
 #[test]
+fn the_client_shell_keeps_its_bytes() {
+    let client_shell = Some(ClientShell { umask: 0o077, stack_bytes: 5 });
+    let job = JobExtensions { client_shell, ..JobExtensions::default() };
+    assert_eq!((codec::encode(&job), job.level()), (vec![2, 1, 56, 63, 5], 7));
+}
+
+#[test]
 fn a_hold_keeps_its_bytes() {
     let held = JobExtensions { held: true, ..JobExtensions::default() };
     assert_eq!((codec::encode(&held), held.level()), (vec![2, 1, 23], 2));
