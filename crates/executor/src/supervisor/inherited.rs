@@ -29,7 +29,9 @@ impl InheritedLimits {
         // If memory is exhausted, the kernel first kills the largest process with this value. The supervisor is the smallest one.
         // Programs also run if the kernel refuses these settings.
         let _ = fs::write("/proc/self/oom_score_adj", "1000");
-        let _ = setrlimit(Resource::RLIMIT_CORE, 0, 0);
+        // A program that wants a core file can raise the soft limit.
+        let _ =
+            getrlimit(Resource::RLIMIT_CORE).and_then(|(_, hard)| setrlimit(Resource::RLIMIT_CORE, 0, hard));
         lower_priority();
         Self { cgroup: None, open_files: None, tasks_counted: None }
     }
