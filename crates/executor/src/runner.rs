@@ -193,6 +193,10 @@ impl Runner {
         }
         let store = job.store.as_ref();
         let mut files = ExpectedFiles::new(spec, program.kind, around.workdir.clone(), store);
+        // The runners of a chunk and of `sbatch` warn themselves.
+        if !program.kind.has_items() && program.kind != PayloadKind::Sbatch {
+            files.missing_home.clone_from(&around.missing_home);
+        }
         let copied = shared_inputs::provide(store, spec, program.kind, &mut around).await?;
         if input_files::needs_preparation(&copied) {
             let copy =

@@ -10,7 +10,7 @@ use alloc::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BUILT_IN_CLASSES, JobSpec, LAB_HEADER, LACKS_HEADER, Offer};
+use crate::{BUILT_IN_CLASSES, JobSpec, LAB_HEADER, LACKS_HEADER, Offer, Warning, WarningCode};
 
 /// The level from which on nodes report these headers, and the ledger knows whether the cluster has accounts.
 pub const LEVEL: u16 = 6;
@@ -44,6 +44,18 @@ pub struct AccountRules {
     pub classes: BTreeSet<String>,
     /// Set if members have the role `own` by default: the names in the leader's token file, whose roles hold instead.
     pub own_unless: Option<Arc<BTreeSet<String>>>,
+}
+
+/// The warning for a job that had its own folder in the place of `home`, if it has left files there.
+#[must_use]
+pub fn home_missing(home: &str, left_behind: &[String]) -> Option<Warning> {
+    let shown = |name: &str| text::truncated(name, 200).replace(char::is_control, "?");
+    let (home, name) = (shown(home), shown(left_behind.first()?));
+    let more = if left_behind.len() > 1 { " and other files" } else { "" };
+    Some(WarningCode::HomeMissing.with(format!(
+        "the job's node does not have your home folder {home}, so ~ was the job's own folder, which is deleted with {name}{more}; \
+         mount the home folders there, or keep results elsewhere"
+    )))
 }
 
 /// Why a node cannot run a job under its account.

@@ -18,12 +18,14 @@ use crate::os::search::find_program;
 pub(crate) const GRACE_PERIOD: Duration = Duration::from_millis(protocol::limits::DEFAULT_KILL_GRACE_MS);
 /// For the runner of `sbatch`.
 const LINKS_VARIABLE: &str = "UNDERSTUDY_SLURM_LINKS";
+const SBATCH_HOME_VARIABLE: &str = "UNDERSTUDY_SLURM_HOME";
 // For the runner of a chunk. In a sandbox that is the program on disk, which may be of another release.
 const FIXED_VARIABLE: &str = "_UNDERSTUDY_FIXED";
 const THREADS_VARIABLE: &str = "_UNDERSTUDY_THREADS";
 const VENV_VARIABLE: &str = "_UNDERSTUDY_VENV";
 const SHELL_VARIABLE: &str = "_UNDERSTUDY_SHELL";
 const MISSING_VARIABLE: &str = "_UNDERSTUDY_MISSING";
+const HOME_VARIABLE: &str = "_UNDERSTUDY_MISSING_HOME";
 
 /// All that a plan needs beside the program.
 #[derive(Debug, Default)]
@@ -36,6 +38,8 @@ pub(crate) struct Surroundings {
     pub(crate) interpreter: String,
     /// The folder `bin` of the user's environment, if the node lacks it.
     pub(crate) missing_programs: Option<String>,
+    /// The home folder of a member, if the job asks for it and the node lacks it. The runner of `sbatch` looks itself.
+    pub(crate) missing_home: Option<String>,
     /// The cores that the job has reserved.
     pub(crate) threads: Option<String>,
     /// Without links, since none is followed when results are read.
@@ -89,6 +93,7 @@ pub(crate) struct Limits {
 impl Surroundings {
     pub(super) fn pass_to_sbatch(&self, env: &mut Variables) {
         env.extend(self.slurm_links.clone().map(|folder| (LINKS_VARIABLE.into(), folder)));
+        env.extend(self.missing_home.clone().map(|folder| (SBATCH_HOME_VARIABLE.into(), folder)));
     }
 
     pub(super) fn pass_to_chunk(&self, env: &mut Variables) {
@@ -99,6 +104,7 @@ impl Surroundings {
             // Where an image has its shell shows only inside.
             (SHELL_VARIABLE, Some(self.interpreter.clone()).filter(|path| path.starts_with('/'))),
             (MISSING_VARIABLE, self.missing_programs.clone()),
+            (HOME_VARIABLE, self.missing_home.clone()),
         ] {
             env.extend(value.map(|value| (name.into(), value)));
         }
@@ -118,6 +124,7 @@ impl Surroundings {
             fixed,
             interpreter: shell.unwrap_or_else(|| "/bin/sh".into()),
             missing_programs: env.remove(MISSING_VARIABLE),
+            missing_home: env.remove(HOME_VARIABLE),
             threads: env.remove(THREADS_VARIABLE),
             venv: venv.map(|(python, folder)| Venv { folder, python, precedes_pythonpath: false }),
             variables: env,

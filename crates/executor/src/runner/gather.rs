@@ -102,6 +102,11 @@ impl Runner {
             sandbox,
             ..Surroundings::default()
         };
+        let is_of_member = self.settings.is_of_account && spec.account() != protocol::accounts::GUEST;
+        let lacks_home = spec.extensions.node_home && !around.variables.contains_key("HOME");
+        if is_of_member && around.sandbox.is_none() && (lacks_home || program.kind == PayloadKind::Sbatch) {
+            around.missing_home = std::env::var("HOME").ok();
+        }
         // A sandbox hides the links, and the socket of Docker's daemon.
         if around.sandbox.is_none() {
             around.workdir = spec.extensions.workdir.as_ref().map(|folder| resolved(Path::new(folder)));

@@ -64,6 +64,9 @@ pub(crate) struct ExpectedFiles {
     /// Whether some of its stored files are [`lasting`].
     #[serde(skip)]
     pub(crate) is_chunk: bool,
+    /// The home folder in whose place the program has its own folder. Only the runner of an account has one.
+    #[serde(skip)]
+    pub(crate) missing_home: Option<String>,
 }
 
 /// What goes to the store.
@@ -104,6 +107,7 @@ impl ExpectedFiles {
             workdir: workdir.filter(|_| kind != PayloadKind::Chunk),
             store: store.filter(|store| store.is_enabled()).cloned(),
             is_chunk: kind.has_items(),
+            missing_home: None,
         }
     }
 
@@ -122,7 +126,7 @@ impl ExpectedFiles {
         running: &RunningAttempt,
         capture: &OutputCapture,
     ) -> Outcome {
-        let Self { mut names, given, matched_inputs, workdir, store, is_chunk } = self;
+        let Self { mut names, given, matched_inputs, workdir, store, is_chunk, .. } = self;
         let (is_own, has_succeeded) = (workdir.is_none(), outcome.end == AttemptEnd::Success);
         let has_left_files = is_own && !is_clean;
         if is_own && is_clean {

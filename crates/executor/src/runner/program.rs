@@ -5,6 +5,8 @@ mod handover;
 use std::sync::Arc;
 use std::time::Duration;
 
+use file_store::Tree;
+use protocol::accounts::home_missing;
 use protocol::{AttemptEnd, FailureReason, LossCause, Outcome, WarningCode};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt;
@@ -24,6 +26,7 @@ use crate::os::remaining::SWEEP_TIMEOUT;
 use crate::os::usage::{UsageMeter, is_inherited_peak};
 use crate::output::OutputCapture;
 use crate::output::captured::CapturedOutput;
+use crate::output::output_names::left_behind;
 use crate::plan::StartPlan;
 use crate::plan::control::{self, ExitReport, MemoryKill, failure, memory_text};
 use crate::plan::surroundings::GRACE_PERIOD;
@@ -176,8 +179,18 @@ impl Runner {
                 let mut outcome =
                     outcome(exit, kill_reason, times.limits, &held.capture, usage.memory_peak_bytes);
                 outcome.warnings.extend(killed);
+                let missing_home = files.missing_home.clone().filter(|_| !is_folder_clean);
+                let is_in_workdir = files.workdir.is_some();
                 let work = (supervisor.work(), is_folder_clean);
-                let outcome = files.add_to(outcome, work, &workdir, running, &held.capture).await;
+                let mut outcome = files.add_to(outcome, work, &workdir, running, &held.capture).await;
+                if let Some(home) = missing_home {
+                    let left = if is_in_workdir {
+                        left_behind(&Tree::from(&supervisor.work()), &[], &[])
+                    } else {
+                        outcome.left_behind()
+                    };
+                    outcome.warnings.extend(home_missing(&home, &left));
+                }
                 if launcher_failed { Err(RunError::NotLaunched(Box::new(outcome))) } else { Ok(outcome) }
             }
         };

@@ -15,7 +15,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 pub use ::chunk::RUNNER;
 use ::chunk::{ITEM_VARIABLE, Item, ItemEnd, OVERFLOW, Plan, Record, Retries};
+use file_store::Tree;
 use protocol::FailureReason;
+use protocol::accounts::home_missing;
 use protocol::chunk_rounds::{MOVES_VARIABLE, ROUND_VARIABLE};
 use protocol::limits::OUTPUT_HEAD_BYTES;
 
@@ -26,6 +28,7 @@ use super::docker::job::SupervisedJob;
 use crate::os::search::is_program;
 use crate::os::signals::Signals;
 use crate::output::mask::SecretMask;
+use crate::output::output_names::left_behind;
 use crate::plan::control::failure;
 use crate::plan::warnings::{files_discarded, processes_killed};
 use crate::plan::{Program, Surroundings, own_variables, plan};
@@ -239,6 +242,14 @@ impl<'a> ChunkRunner<'a> {
         }
         if record.end == ItemEnd::Succeeded && item.outputs.is_empty() && record.stdout.is_empty() {
             record.warnings.extend(files_discarded(&record.left_behind));
+        }
+        if let Some(home) = self.around.missing_home.as_ref().filter(|_| !item.env.contains_key("HOME")) {
+            let left = if self.plan.has_workdir {
+                left_behind(&Tree::from(self.folder.own()), &[], &[])
+            } else {
+                record.left_behind.clone()
+            };
+            record.warnings.extend(home_missing(home, &left));
         }
         Ok(())
     }

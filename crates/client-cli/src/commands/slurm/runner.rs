@@ -14,14 +14,14 @@ use nix::libc::{SIGKILL, SIGTERM};
 use nix::sys::signal::SigSet;
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::{getgid, getuid};
-use protocol::numbering;
+use protocol::{WarningCode, numbering};
 use serde::{Deserialize, Serialize};
 use slurm::launch::{Allocation, Launch, TASK_VARIABLE, Task};
 
 use super::processes::{Signals, clock, open_output, send};
 use super::{about, host, links};
 use crate::terminal::exit::{Exit, Failure, Outcome};
-use crate::terminal::output;
+use crate::terminal::{output, warnings};
 
 /// The variable with a [`Running`]. Its name does not begin with `SLURM_`, because Snakemake removes those.
 const VARIABLE: &str = "UNDERSTUDY_SLURM_JOB";
@@ -29,6 +29,10 @@ const VARIABLE: &str = "UNDERSTUDY_SLURM_JOB";
 const MEMORY_EVENTS_VARIABLE: &str = "UNDERSTUDY_SLURM_MEMORY_EVENTS";
 /// By this one, it names a folder that exists once the job has started a Docker container.
 const CONTAINERS_VARIABLE: &str = "UNDERSTUDY_SLURM_CONTAINERS";
+/// By this one, it names the home folder of the member under whose account the job runs.
+const HOME_VARIABLE: &str = "UNDERSTUDY_SLURM_HOME";
+/// The name of the script in the attempt's own folder.
+const SCRIPT: &str = "slurm_script";
 /// So much of the end of an output file is repeated as the job's output.
 const TAIL_BYTES: u64 = 4 << 10;
 /// The node's time limit begins before the runner does, by at most this.
@@ -84,7 +88,7 @@ impl Running {
     fn command(&self, script: &[u8]) -> std::io::Result<Command> {
         let mut command = Command::new(self.links().join("srun"));
         if !self.allocation.launch.is_step {
-            let path = self.folder.join("slurm_script");
+            let path = self.folder.join(SCRIPT);
             fs::write(&path, script)?;
             fs::set_permissions(&path, fs::Permissions::from_mode(0o700))?;
             // The kernel would do the same, but not on a disk that is mounted with `noexec`.
@@ -99,6 +103,7 @@ impl Running {
         command
             .env_remove(links::SHARED_VARIABLE)
             .env_remove(MEMORY_EVENTS_VARIABLE)
+            .env_remove(HOME_VARIABLE)
             .env_remove(CONTAINERS_VARIABLE);
         command.env("SLURM_JOB_UID", getuid().to_string()).env("SLURM_JOB_GID", getgid().to_string());
         if env::var_os("UNDERSTUDY_RESOURCE_GPU").is_some() {
@@ -112,13 +117,35 @@ impl Running {
         if env::var_os("HOSTNAME").is_some() {
             command.env("HOSTNAME", &self.allocation.host);
         }
-        if !env::home_dir().is_some_and(|home| home.is_dir()) {
+        if !self.has_home() {
             command.env("HOME", &self.folder);
         }
         if !env::temp_dir().is_dir() {
             command.env("TMPDIR", "/tmp");
         }
         Ok(command)
+    }
+
+    fn has_home(&self) -> bool {
+        env::home_dir().is_some_and(|home| home != self.folder && home.is_dir())
+    }
+
+    /// The line that tells a member of files in the folder that has taken the place of their home.
+    fn home_warning(&self) -> Option<String> {
+        let of_account = env::var(HOME_VARIABLE)
+            .ok()
+            .filter(|_| !warnings::is_silenced(WarningCode::HomeMissing.name()))?;
+        let mut left = Vec::new();
+        for entry in fs::read_dir(&self.folder).ok()?.flatten() {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            left.extend((!name.starts_with('.') && name != SCRIPT).then_some(name));
+        }
+        if left.is_empty() || self.has_home() {
+            return None;
+        }
+        let exported = env::var("HOME").ok().filter(|home| self.folder != Path::new(home));
+        let warning = protocol::accounts::home_missing(&exported.unwrap_or(of_account), &left)?;
+        Some(format!("understudy: warning: {}\n", slurm::warning_text(&warning.into())))
     }
 
     /// Waits for the script. It shares the process group, so the node's signals reach it directly.
@@ -222,6 +249,12 @@ pub(super) fn run(words: &[String]) -> Outcome {
         errors.iter().for_each(|mut file| drop(writeln!(file, "understudy: error: {}", failure.message)));
     })?;
     let status = job.wait(script, errors.as_ref())?;
+    if let Some(line) = job.home_warning() {
+        match errors.as_ref() {
+            Some(mut file) => drop(file.write_all(line.as_bytes())),
+            None => drop(output::error_bytes(line.as_bytes())),
+        }
+    }
     // The pages look for the cause of a failure in standard error, so a file with both streams then counts as that.
     if out != error || status.success() {
         let _ = output::bytes(&out.as_deref().and_then(tail).unwrap_or_default());
