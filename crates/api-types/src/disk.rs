@@ -1,7 +1,7 @@
 //! What takes room on the disks of the nodes, and the cleaning of it.
 
 objects! {
-    /// Disk usage of a node's data folder, in bytes.
+    /// Disk usage of a node's data folder and of the folders of its accounts, in bytes.
     pub struct DiskUsage {
         /// The write-ahead log, with its spare files.
         pub log_bytes: u64,
@@ -27,6 +27,9 @@ objects! {
         pub environments_bytes: u64,
         /// The number of such environments.
         pub environments: u64,
+        /// The folders of accounts that may no longer run jobs. They are not counted, and only root can remove them.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub former_members: Vec<String>,
     }
 
     /// The disk of a node.

@@ -21,7 +21,7 @@ use crate::context::state::ShrinkState;
 use crate::http::call::Call;
 use crate::http::response::Reply;
 use crate::http::{peers, response};
-use crate::limits::DISK_PATIENCE;
+use crate::limits::{DISK_PATIENCE, MEASURE_TIME};
 
 /// What a node is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,8 +79,19 @@ async fn own(context: &ApiContext, request: DiskRequest) -> Result<NodeDisk, Pro
         usage.environments_bytes = found.bytes;
         (usage, system::free_space(&data))
     });
+    let runners = context.node.handle.runners.lock().clone();
+    let accounts = match runners {
+        Some(runners) => runners.usage(MEASURE_TIME).await,
+        None => node::AccountsUsage::default(),
+    };
     let (mut usage, space) =
         measured.await.map_err(|error| Problem::new(ProblemKind::Internal, error.to_string()))?;
+    usage.job_folders_bytes += accounts.size.scratch_bytes;
+    usage.used_bytes += accounts.size.scratch_bytes;
+    usage.environments += accounts.size.environments;
+    usage.environments_bytes += accounts.size.environments_bytes;
+    usage.incomplete |= accounts.size.is_incomplete;
+    usage.former_members = accounts.of_former_members;
     let files = match context.node.handle.files.now() {
         Some(store) => Some(store.usage().await),
         None => None,

@@ -146,7 +146,14 @@ impl Executor {
             attempt_ended: Condvar::new(),
         });
         lacks::start_tasks(&shared);
-        handover.into_iter().for_each(|handover| shared.adopt(handover));
+        match handover {
+            Some(handover) => shared.adopt(handover),
+            // A power cut leaves files in the folders of accounts, also of those that run no further job here.
+            None => {
+                let runners = Arc::clone(&shared.runners);
+                tokio::spawn(async move { runners.visit_folders(false).await });
+            }
+        }
         shared.runner.start_tasks();
         if shared.settings.isolation.images.is_some() {
             shared.handle.spawn(launchers::watch_images(Arc::downgrade(&shared)));

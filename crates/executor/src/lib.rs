@@ -18,6 +18,7 @@ pub mod supervisor;
 
 pub use executor::accounts::Runners;
 pub use executor::accounts::attempt::HandedRemoteAttempt;
+pub use executor::accounts::folders::AccountsUsage;
 pub use executor::accounts::lookup::{MemberLookup, account_name};
 pub use executor::allocation::Allocation;
 pub use executor::load::LoadMeter;
@@ -36,6 +37,7 @@ pub use plan::launcher::{IsolationSettings, SettingError};
 pub use runner::checks::MIN_FREE_BYTES;
 pub use runner::environments::{ENVIRONMENTS_FOLDER, EnvironmentSettings, EnvironmentUsage, Environments};
 pub use runner::process::main as run_as_runner;
+pub use runner::process::messages::FolderSize;
 pub use runner::settings::{AccountSettings, ExecutorSettings, ProgramClass};
 pub use runner::shares::threads::on_own_thread;
 pub use runner::shares::very_folder::FolderMatch;

@@ -1,12 +1,34 @@
-//! Removes folders of jobs, and protects folders from other users.
+//! Measures and removes folders of jobs, and protects folders from other users.
 
 use std::fs::{self, Permissions};
 use std::io::{ErrorKind, Result};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
+use std::time::Instant;
 
 /// Permission bits of all users but the owner.
 const OTHERS_MODE: u32 = 0o077;
+/// The unit in which the system counts the blocks of a file.
+pub const BLOCK_BYTES: u64 = 512;
+
+/// The size of a file or of a folder with its content, and whether there was time for all of it. Follows no links.
+#[must_use]
+pub fn tree_bytes(top: &Path, deadline: Instant) -> (u64, bool) {
+    let mut bytes = fs::symlink_metadata(top).map_or(0, |found| found.blocks() * BLOCK_BYTES);
+    // An operator may have linked a part of the data folder to another disk.
+    let mut folders = vec![top.to_path_buf()];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+            if Instant::now() >= deadline {
+                return (bytes, false);
+            }
+            let Ok(found) = entry.metadata() else { continue };
+            bytes += found.blocks() * BLOCK_BYTES;
+            folders.extend(found.is_dir().then(|| entry.path()));
+        }
+    }
+    (bytes, true)
+}
 
 /// Removes a folder with its contents, read-only folders included (Go's module cache has them). A missing folder is no error.
 pub fn remove(folder: &Path) -> Result<()> {

@@ -6,10 +6,10 @@ use std::path::Path;
 use std::time::Instant;
 
 use api_types::DiskUsage;
+use system::folders::{BLOCK_BYTES, tree_bytes};
 
 use crate::limits::MEASURE_TIME;
 
-const BLOCK_BYTES: u64 = 512;
 const SCRATCH: &str = "scratch";
 const ENVIRONMENTS: &str = "environments";
 
@@ -40,24 +40,6 @@ pub(super) fn measure(data: &Path) -> DiskUsage {
         usage.incomplete |= !is_whole;
     }
     usage
-}
-
-/// The size of a file or of a folder with its content, and whether there was time for all of it. Follows no links.
-fn tree_bytes(top: &Path, deadline: Instant) -> (u64, bool) {
-    let mut bytes = fs::symlink_metadata(top).map_or(0, |found| found.blocks() * BLOCK_BYTES);
-    // An operator may have linked a part of the data folder to another disk.
-    let mut folders = vec![top.to_path_buf()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-            if Instant::now() >= deadline {
-                return (bytes, false);
-            }
-            let Ok(found) = entry.metadata() else { continue };
-            bytes += found.blocks() * BLOCK_BYTES;
-            folders.extend(found.is_dir().then(|| entry.path()));
-        }
-    }
-    (bytes, true)
 }
 
 /// The size of the files in a folder that have no name any more, and that this process keeps open.

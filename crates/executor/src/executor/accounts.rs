@@ -9,6 +9,7 @@ pub(crate) mod attempt;
 mod connection;
 mod ends;
 mod files;
+pub(crate) mod folders;
 pub(crate) mod lookup;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,11 +23,10 @@ use tokio::sync::watch;
 
 use self::connection::Connection;
 pub(super) use self::ends::checked_answer;
-use self::lookup::{MemberLookup, account_name};
+use self::lookup::MemberLookup;
 use crate::os::starter::{self, Member, NoMember};
 use crate::runner::process::messages::{self, MessageReader, Setup, Task};
 use crate::runner::settings::{AccountSettings, ExecutorSettings};
-use crate::runner::shares::threads::on_own_thread;
 
 /// How long it holds that the starter has refused an account.
 const REFUSAL_VALID: Duration = Duration::from_secs(10);
@@ -34,7 +34,7 @@ const REFUSAL_VALID: Duration = Duration::from_secs(10);
 const RETIRE_INTERVAL: Duration = Duration::from_secs(5);
 /// A runner without tasks retires after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longest wait for a runner to check what it lacks, or to remove its environments.
+/// Longest wait for a runner to check what it lacks, or to measure and clean its folder.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The folders that do not answer a runner, by its account and its starter.
@@ -51,6 +51,9 @@ pub struct Runners {
     /// The processes above all runners, once for each connection.
     starters: Mutex<Vec<i32>>,
     pub(super) hung: watch::Sender<HungFolders>,
+    visits: Mutex<folders::Visits>,
+    /// Held while the folders are visited.
+    visiting: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug)]
@@ -100,6 +103,13 @@ pub(super) enum NoRunner {
     ForAccount(String),
 }
 
+impl NoRunner {
+    fn into_lack(self) -> String {
+        let (Self::ForAll(what) | Self::ForAccount(what)) = self;
+        what
+    }
+}
+
 impl Runners {
     pub(super) fn start(settings: &ExecutorSettings) -> Arc<Self> {
         let setup = settings.accounts.as_ref().map(|_| messages::encode(&Setup::of(settings)));
@@ -109,6 +119,8 @@ impl Runners {
             accounts: Mutex::default(),
             starters: Mutex::default(),
             hung: watch::Sender::default(),
+            visits: Mutex::default(),
+            visiting: Arc::default(),
         });
         if runners.settings.is_some() {
             tokio::spawn(retire_idle(Arc::downgrade(&runners)));
@@ -193,38 +205,15 @@ impl Runners {
         account: &str,
         task: &Task,
     ) -> Result<T, String> {
-        let begun = self.begin(account, task).await;
-        let (_connection, mut reader) =
-            begun.map_err(|(NoRunner::ForAll(what) | NoRunner::ForAccount(what))| what)?;
-        let answer = tokio::time::timeout(ANSWER_TIMEOUT, reader.next()).await.map_err(io::Error::from);
-        answer.flatten().map_err(|error| format!("a runner that answers ({error})"))
-    }
-
-    /// Has each account that has run a job here remove its unused environments.
-    pub async fn remove_unused_environments(self: &Arc<Self>) {
-        if self.settings.is_none() {
-            return;
-        }
-        let names = on_own_thread(names_of_folders).await.unwrap_or_default();
-        let clean = async |name: &String| {
-            if let Err(what) = self.ask::<()>(name, &Task::Clean).await {
-                tracing::info!(name: "packages", "Keeps the environments of {name}: this node lacks {what}");
-            }
-        };
-        // Not one by one, because a runner may stall.
-        for some in names.chunks(16) {
-            futures_util::future::join_all(some.iter().map(clean)).await;
-        }
+        let (_connection, reader) = self.begin(account, task).await.map_err(NoRunner::into_lack)?;
+        answer(reader).await
     }
 }
 
-fn names_of_folders() -> Vec<String> {
-    let mut names = Vec::new();
-    for entry in std::fs::read_dir(starter::FOLDERS).into_iter().flatten().flatten() {
-        let uid = entry.file_name().to_str().and_then(|uid| uid.parse().ok());
-        names.extend(uid.and_then(|uid| account_name(uid).ok()?));
-    }
-    names
+/// Reads the one answer to a task. The error is what the node lacks.
+async fn answer<T: DeserializeOwned>(mut reader: MessageReader) -> Result<T, String> {
+    let answer = tokio::time::timeout(ANSWER_TIMEOUT, reader.next()).await.map_err(io::Error::from);
+    answer.flatten().map_err(|error| format!("a runner that answers ({error})"))
 }
 
 async fn retire_idle(runners: Weak<Runners>) {
@@ -243,7 +232,11 @@ async fn retire_idle(runners: Weak<Runners>) {
             if !is_asked && !has_tasks && state.connection.is_some() {
                 tokio::spawn(refresh_idle(Arc::clone(&runners), account.clone(), Arc::downgrade(shared)));
             }
-            state.used_at.elapsed() < IDLE_TIMEOUT
+            let stays = state.used_at.elapsed() < IDLE_TIMEOUT;
+            if !stays {
+                runners.visits.lock().retain(|_, visit| visit.account != *account);
+            }
+            stays
         });
     }
 }

@@ -25,7 +25,7 @@ use rustix::fs::{FlockOperation, flock};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use self::messages::{LENGTH_BYTES, MessageReader, RunnerStatus, Setup, Task};
+use self::messages::{FolderSize, LENGTH_BYTES, MessageReader, RunnerStatus, Setup, Task};
 use self::shared_copies::SharedCopies;
 use self::socket::Socket;
 use super::Runner;
@@ -46,6 +46,8 @@ const MAX_RUNNERS: usize = 256;
 pub(crate) const MAX_HUNG_FOLDERS: usize = 32;
 /// Longest wait for the attempts after the connection has ended. The starter waits longer.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest time to count the files of the account's folder.
+const MEASURE_TIME: Duration = Duration::from_secs(1);
 /// A shared copy stays for one to two such intervals after its last use.
 const COPIES_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -223,10 +225,28 @@ async fn serve_task(
             return Ok(());
         }
         Task::Check(check) => messages::encode(&runner.check_again(check).await),
-        Task::Clean => {
-            runner.environments.remove_unused().await;
-            messages::encode(&())
+        Task::Measure { cleans } => {
+            if cleans {
+                runner.environments.remove_unused().await;
+            }
+            messages::encode(&tokio::task::spawn_blocking(move || measure(&runner)).await?)
         }
     };
     messages::write(&reader.socket, &answer, None).await
+}
+
+/// Measures the account's folder, with the scratch folders of all its runners. Blocks.
+fn measure(runner: &Runner) -> FolderSize {
+    let deadline = Instant::now() + MEASURE_TIME;
+    let found = runner.environments.usage();
+    let mut size =
+        FolderSize { environments_bytes: found.bytes, environments: found.count, ..FolderSize::default() };
+    for entry in std::fs::read_dir(".").into_iter().flatten().flatten() {
+        if entry.file_name() != ENVIRONMENTS_FOLDER {
+            let (bytes, is_whole) = system::folders::tree_bytes(&entry.path(), deadline);
+            size.scratch_bytes += bytes;
+            size.is_incomplete |= !is_whole;
+        }
+    }
+    size
 }

@@ -95,6 +95,7 @@ fn show(disks: &Disks) -> Result<(), Failure> {
                 usage.incomplete.then(|| format!("{name} has more files in job folders than were counted")),
             );
             remarks.extend(environments(&name, usage));
+            remarks.extend(former_members(&name, usage));
             let other = usage.other_bytes + usage.set_aside_bytes + usage.environments_bytes;
             let jobs = (usage.job_folders_bytes, usage.job_output_bytes);
             [
@@ -133,6 +134,13 @@ fn environments(node: &str, usage: &DiskUsage) -> Option<String> {
     (usage.environments_bytes > 0).then(|| {
         format!("{node} has {count} of packages, {bytes} with caches, under OTHER; `disk clean` removes the unused ones")
     })
+}
+
+/// The remark on the folders that former members have left on a node.
+fn former_members(node: &str, usage: &DiskUsage) -> Option<String> {
+    let folders = safe(&usage.former_members.join(" "));
+    (!folders.is_empty())
+        .then(|| format!("{node} keeps folders of former members, which are not counted; root can remove them there: {folders}"))
 }
 
 /// Says who keeps stored files, and how much room is left for more.
@@ -314,6 +322,9 @@ fn report(client: &Client, earlier: &[NodeDisk], now: &[NodeDisk]) -> Outcome {
             if had > count(disk) {
                 let removed = counted(had - count(disk), "unused environment");
                 output::line(&format!("{name} has removed {removed} of packages"))?;
+            }
+            if let Some(remark) = disk.usage.as_ref().and_then(|usage| former_members(&name, usage)) {
+                output::line(&remark)?;
             }
         }
         if let Some(error) = &disk.shrink_error {

@@ -24,7 +24,7 @@ const MAX_WARNINGS: usize = 16;
 const LACK_BYTES: usize = 512;
 const PATH_BYTES: usize = 4_096;
 /// The highest processor time and memory. Ledgers add them up, and no real value comes near.
-const LARGEST_FIGURE: u64 = 1 << 48;
+pub(super) const LARGEST_FIGURE: u64 = 1 << 48;
 
 fn cut(mut text: String, bytes: usize) -> String {
     let end = (0..=bytes.min(text.len())).rfind(|end| text.is_char_boundary(*end));

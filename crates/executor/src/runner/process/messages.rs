@@ -4,7 +4,7 @@
 //! socket               node ──▶ runner                                runner ──▶ node
 //! the connection       its program, Setup, a socket for each Task     RunnerStatus
 //! Task::Run            Order                                          Report
-//! Task::Check, Clean                                                  CheckAnswer, ()
+//! Task::Check, Measure                                                CheckAnswer, FolderSize
 //! a FileRequest        FileAnswer                                     the bytes of a result
 //! ```
 //! A message is its length in 4 bytes, little-endian, and its postcard encoding. The node makes all sockets, and closing one ends
@@ -65,8 +65,23 @@ pub(crate) enum Task {
         has_store: bool,
     },
     Check(Check),
-    /// Remove the unused environments.
-    Clean,
+    /// Measure the account's folder. If it `cleans`, remove the unused environments first.
+    Measure {
+        cleans: bool,
+    },
+}
+
+/// What the folder of an account takes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FolderSize {
+    /// The folders of attempts.
+    pub scratch_bytes: u64,
+    /// The environments of packages, with their caches.
+    pub environments_bytes: u64,
+    /// Their number.
+    pub environments: u64,
+    /// Not all could be counted in time.
+    pub is_incomplete: bool,
 }
 
 /// From the node to a running attempt.
