@@ -136,6 +136,9 @@ objects! {
         /// The Unix group whose members' jobs run there under their own accounts.
         #[serde(skip_serializing_if = "is_default")]
         pub accounts: Option<String>,
+        /// What it lacks to run the programs of any member.
+        #[serde(skip_serializing_if = "is_default")]
+        pub accounts_lack: Option<String>,
         /// The images that jobs can run in.
         #[serde(skip_serializing_if = "is_default")]
         pub images: Vec<String>,

@@ -13,10 +13,10 @@ pub const OUTDATED: &str = "outdated";
 
 /// The codes of all problems. Users ignore alerts by them, so a released one must not change.
 #[rustfmt::skip]
-pub const PROBLEM_CODES: [&str; 18] = [
+pub const PROBLEM_CODES: [&str; 19] = [
     NO_MAJORITY, "node-down", "starting", OUTDATED, "settings-differ", "jobs-refused", "disk-error", "disk-full",
     "certificate", "node-lacks", "no-isolation", "schedule-failed", "schedule-waits", "schedule-skipped",
-    "secret-unusable", "address-missing", "data-differs", "one-way-link",
+    "secret-unusable", "address-missing", "data-differs", "one-way-link", "no-member-jobs",
 ];
 
 /// One thing that is wrong. Code and subject identify it, while the numbers in its text may change.
@@ -86,8 +86,10 @@ impl Status {
             let text = format!("new jobs are refused: {why}");
             problems.push(ClusterProblem::new("jobs-refused", "", text, "see `understudy status`"));
         }
+        let has_accounts = self.nodes.iter().any(|node| node.accounts.is_some());
         for node in &self.nodes {
             problems.extend(node.problems(self.quorum, now_ms, shown_time));
+            problems.extend(node.without_members().filter(|_| has_accounts));
         }
         if self.nodes.iter().any(|node| node.isolates)
             && let Some(names) = unisolated(&self.nodes)
@@ -197,18 +199,37 @@ impl Node {
         }
         problems
     }
+
+    /// The problem of a node that takes jobs in a cluster with accounts, and can start none of a member.
+    fn without_members(&self) -> Option<ClusterProblem> {
+        if !self.alive || self.reported == Some(false) || self.lacks.is_some() || !self.runs_programs() {
+            return None;
+        }
+        let (cause, advice) = match &self.accounts {
+            Some(_) => (format!("it lacks {}", self.accounts_lack.as_ref()?), ""),
+            None => {
+                ("it has no accounts".into(), "run `sudo understudy join --service --accounts GROUP` there")
+            }
+        };
+        let text = format!("no job of a member can start on {}: {cause}", self.name);
+        let problem = ClusterProblem::new(WarningCode::NoMemberJobs.name(), &self.name, text, advice);
+        Some(ClusterProblem { is_warning: true, ..problem })
+    }
+
+    fn runs_programs(&self) -> bool {
+        self.slots > 0
+            && self.classes.iter().any(|class| !protocol::BUILT_IN_CLASSES.contains(&class.as_str()))
+    }
 }
 
 /// Names the nodes that run programs without isolation, if there are any.
 #[must_use]
 pub fn unisolated(nodes: &[Node]) -> Option<String> {
-    let is_program = |class: &String| !protocol::BUILT_IN_CLASSES.contains(&class.as_str());
     // In a cluster with accounts, no program runs under the account of a node.
     if nodes.iter().any(|node| node.accounts.is_some()) {
         return None;
     }
-    let open =
-        nodes.iter().filter(|node| !node.isolates && node.slots > 0 && node.classes.iter().any(is_program));
+    let open = nodes.iter().filter(|node| !node.isolates && node.runs_programs());
     let names: Vec<&str> = open.map(|node| node.name.as_str()).collect();
     some_names(&names)
 }

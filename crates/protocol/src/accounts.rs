@@ -20,6 +20,8 @@ pub const RULES_LEVEL: u16 = 7;
 pub const TOO_EARLY: &str = "accounts work only after all nodes are updated to version 0.7 or newer";
 /// The account of the jobs that no token has named.
 pub const GUEST: &str = "understudy-guest";
+/// Stands for all members among the accounts that lack something. No job has this account, so it only informs.
+pub const ALL_MEMBERS: &str = "*";
 /// Its value is the group. It is also the beginning of the names of the others.
 const HEADER: &str = "understudy.accounts";
 /// Added by the leader: the cluster has accounts, and the node has none.
@@ -138,6 +140,12 @@ impl Offer {
     #[must_use]
     pub fn account_lack(&self, spec: &JobSpec) -> Option<&String> {
         self.lacks_for(spec, LACKS_HEADER).filter(|_| self.has_lacks_of_accounts())?.first()
+    }
+
+    /// What the node lacks to run the programs of any member.
+    #[must_use]
+    pub fn members_lack(&self) -> Option<&String> {
+        self.headers.get(&header_of(ALL_MEMBERS, LACKS_HEADER))?.first()
     }
 
     /// Why the node cannot run this job under its account. `None` also for a job that starts no program on it.

@@ -59,6 +59,7 @@ pub(crate) fn node(context: &ApiContext, member: &Member, view: &NodeView) -> No
         classes: offer.served_classes().map(String::from).collect(),
         isolates: offer.isolates(),
         accounts: offer.accounts_group().cloned(),
+        accounts_lack: offer.members_lack().cloned(),
         images: offer.images().cloned().collect(),
         headers: offer
             .headers

@@ -27,6 +27,7 @@ use self::lookup::MemberLookup;
 use crate::os::starter::{self, Member, NoMember};
 use crate::runner::process::messages::{self, MessageReader, Setup, Task};
 use crate::runner::settings::{AccountSettings, ExecutorSettings};
+use crate::runner::shares::threads::on_own_thread;
 
 /// How long it holds that the starter has refused an account.
 const REFUSAL_VALID: Duration = Duration::from_secs(10);
@@ -150,6 +151,16 @@ impl Runners {
         match &self.settings {
             Some(settings) => connection::connect(&settings.starter).await.map(drop),
             None => Ok(()),
+        }
+    }
+
+    /// Checks what all members need. [`NoRunner::ForAccount`] holds for each of them.
+    pub(super) async fn check_for_members(&self) -> Result<(), NoRunner> {
+        let Some(settings) = self.settings.clone() else { return Ok(()) };
+        connection::probe(&settings.starter).await?;
+        match on_own_thread(move || (settings.find_group)(&settings.group)).await {
+            Ok(Err(lack)) => Err(NoRunner::ForAccount(lack.to_string())),
+            _ => Ok(()),
         }
     }
 

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use protocol::accounts::ALL_MEMBERS;
 use protocol::hung_folders::is_within;
 use protocol::{FileLack, FileSum};
 use system::Backoff;
@@ -15,7 +16,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 use worker::MissingResources;
 
-use super::accounts::{HungFolders, checked_answer};
+use super::accounts::{HungFolders, NoRunner, checked_answer};
 use super::{ExecutorEvent, ExecutorShared};
 use crate::os::shortage::has_room;
 use crate::runner::checks::{Check, CheckAnswer};
@@ -37,6 +38,9 @@ const MAX_ACCOUNTS: usize = 256;
 const ACCOUNT_REMEMBERED: Duration = Duration::from_secs(3_600);
 /// Least time between two checks, and between two reports of what they have found for accounts.
 const LEAST_PAUSE: Duration = Duration::from_secs(1);
+/// Least and most time between two checks of what all members need. Each leaves lines in the journal.
+const MEMBERS_PAUSE: Duration = Duration::from_secs(10);
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Whose jobs a lack keeps away.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +53,10 @@ pub(super) enum Scope {
 pub(super) struct AllLacks {
     node: LackState,
     accounts: BTreeMap<String, LackState>,
+    /// What keeps the programs of all members from starting.
+    of_members: Option<String>,
+    /// Told when an account gets no runner.
+    refusals: Arc<Notify>,
     /// What the node was told last.
     published: MissingResources,
 }
@@ -222,6 +230,10 @@ impl AllLacks {
                 missing.accounts.insert(account.clone(), state.lacks.clone());
             }
         }
+        if self.of_members.is_some() {
+            let lacks = MissingResources { for_all: self.of_members.clone(), ..MissingResources::default() };
+            missing.accounts.insert(ALL_MEMBERS.into(), lacks);
+        }
         missing
     }
 }
@@ -259,6 +271,9 @@ impl ExecutorShared {
             missing = NotStarted::Lacks(answer_from(folder));
         }
         let mut all = self.lacks.lock();
+        if matches!(missing, NotStarted::Account(_)) {
+            all.refusals.notify_one();
+        }
         let state = all.of(&scope);
         let before = state.lacks.for_all.clone();
         state.add(missing);
@@ -359,13 +374,33 @@ pub(super) fn start_tasks(shared: &Arc<ExecutorShared>) {
     }
     let changed = Arc::clone(&shared.account_lacks_changed);
     tokio::spawn(report_accounts(Arc::downgrade(shared), changed, shared.runners.hung.subscribe()));
-    let shared = Arc::clone(shared);
-    // So that `status` shows a missing starter before a job needs it.
-    tokio::spawn(async move {
-        if let Err(what) = shared.runners.check_starter().await {
-            shared.report_lack(Scope::Node, NotStarted::Lacks(what));
+    tokio::spawn(check_for_members(Arc::downgrade(shared)));
+}
+
+/// Checks what all members need, so that `status` shows a lack before a job meets it.
+async fn check_for_members(shared: Weak<ExecutorShared>) {
+    loop {
+        let Some(runners) = shared.upgrade().map(|shared| Arc::clone(&shared.runners)) else { return };
+        let checked = runners.check_for_members().await;
+        drop(runners);
+        let Some(shared) = shared.upgrade().filter(|shared| !shared.has_stopped()) else { return };
+        let mut lack = None;
+        match checked {
+            Ok(()) => {}
+            Err(NoRunner::ForAll(what)) => shared.report_lack(Scope::Node, NotStarted::Lacks(what)),
+            Err(NoRunner::ForAccount(what)) => lack = Some(what),
         }
-    });
+        let interval = if lack.is_some() { MEMBERS_PAUSE } else { MEMBERS_INTERVAL };
+        let refusals = {
+            let mut all = shared.lacks.lock();
+            all.of_members = lack;
+            shared.publish_lacks(&mut all);
+            Arc::clone(&all.refusals)
+        };
+        drop(shared);
+        tokio::time::sleep(MEMBERS_PAUSE).await;
+        let _ = tokio::time::timeout(interval - MEMBERS_PAUSE, refusals.notified()).await;
+    }
 }
 
 /// Tells the node of each change of the hung folders, until it has stopped.

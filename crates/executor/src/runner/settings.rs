@@ -36,6 +36,8 @@ pub struct AccountSettings {
     pub starter: PathBuf,
     /// [`Member::named`].
     pub find_member: fn(&str, &str) -> Result<Member, NoMember>,
+    /// [`crate::starter::group_number`].
+    pub find_group: fn(&str) -> Result<String, NoMember>,
 }
 
 /// Settings of an executor.

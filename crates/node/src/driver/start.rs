@@ -185,6 +185,7 @@ pub(crate) fn executor_settings(settings: &Settings) -> ExecutorSettings {
             group,
             starter: crate::settings::STARTER_SOCKET.into(),
             find_member: executor::starter::Member::named,
+            find_group: executor::starter::group_number,
         }),
         is_of_account: false,
     }

@@ -52,6 +52,21 @@ pub(super) async fn connect(starter: &Path) -> Result<Arc<Socket>, String> {
     connected.map_err(|error| format!("the starter of accounts ({}: {error})", starter.display()))
 }
 
+/// Asks the starter for a name that it must refuse, to see that it works.
+pub(super) async fn probe(starter: &Path) -> Result<(), NoRunner> {
+    let socket = connect(starter).await.map_err(NoRunner::ForAll)?;
+    let ask = async {
+        messages::write(&socket, b"?\n", None).await?;
+        read_line(&socket).await
+    };
+    let lack = match timeout(START_TIMEOUT, ask).await {
+        Ok(Ok(answer)) if answer.contains("\"?\"") => return Ok(()),
+        Ok(Ok(answer)) => cut_lack(answer.trim_start_matches("lacks ").to_owned()),
+        _ => "a starter that answers (see `journalctl -u 'understudy-starter@*'`)".to_owned(),
+    };
+    Err(NoRunner::ForAccount(lack))
+}
+
 impl Connection {
     /// Starts a runner, and waits until it is ready.
     pub(super) async fn open(

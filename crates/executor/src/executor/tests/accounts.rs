@@ -49,13 +49,16 @@ fn listen(folder: &Path, false_runner: Option<FalseRunner>) -> AccountSettings {
         "nobody" => Err(NoMember::Refused("an account named nobody".into())),
         name => Ok(Member { name: name.into(), uid: 7, gid: 7, home: String::new(), groups: Vec::new() }),
     };
-    AccountSettings { group: "lab".into(), starter, find_member }
+    AccountSettings { group: "lab".into(), starter, find_member, find_group: |_| Ok("7".into()) }
 }
 
 fn serve(mut node: UnixStream, folder: &Path, false_runner: Option<FalseRunner>) {
     let mut name = String::new();
     if BufReader::new(&node).read_line(&mut name).unwrap_or(0) == 0 {
         return;
+    }
+    if name.trim() == "?" {
+        return writeln!(node, "lacks an account named \"?\"").unwrap();
     }
     if let Some(false_runner) = false_runner.filter(|_| name.trim() == "false") {
         writeln!(node, "ok 0").unwrap();
@@ -225,6 +228,16 @@ fn without_a_starter_no_program_runs() {
     assert_eq!(events.recv_timeout(TIMEOUT), Ok(ExecutorEvent::NotStarted(attempt(1))));
     listen(node.folder.path(), None);
     assert_eq!(next_lacks(&events), MissingResources::default());
+}
+
+#[test]
+fn a_missing_group_is_reported_for_all_members() {
+    let (mut node, runtime) = (Node::new(None), Runtime::new().unwrap());
+    node.settings.accounts.as_mut().unwrap().find_group = |_| Err(NoMember::Refused("a group".into()));
+    let (_executor, events) = node.start_with_events(&runtime);
+    let lacks = next_lacks(&events);
+    assert_eq!(lacks.accounts[protocol::accounts::ALL_MEMBERS].for_all.as_deref(), Some("a group"));
+    assert_eq!(lacks.for_all, None, "the guest and attached workers go on");
 }
 
 #[test]
