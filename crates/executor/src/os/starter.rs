@@ -37,6 +37,7 @@ const NODE: &str = "understudy";
 /// Where `getent`, `id` and `setpriv` are looked for.
 const PATH: &str = "/usr/bin:/bin";
 const NAME_BYTES: usize = 64;
+const NAME_RULE: &str = "it needs up to 64 bytes of letters, digits and . _ - @ + \\, and not only digits";
 /// How a refusal for an expired account begins.
 pub(crate) const EXPIRED: &str = "an account that has not expired";
 /// Longest time of one lookup, in seconds. A directory service may take several to list a large group.
@@ -65,12 +66,8 @@ pub struct Member {
 pub enum NoMember {
     /// The account is not in the group.
     #[error("a member named {name} in the group {group}")]
-    Outside {
-        /// The account.
-        name: String,
-        /// The group.
-        group: String,
-    },
+    #[expect(missing_docs, reason = "the names say it")]
+    Outside { name: String, group: String },
     /// Any other "no".
     #[error("{0}")]
     Refused(String),
@@ -86,25 +83,23 @@ impl Member {
     /// [`NoMember`].
     pub fn named(group: &str, name: &str) -> Result<Self, NoMember> {
         let is_plain = name.chars().all(|letter| letter.is_alphanumeric() || "._-@+\\".contains(letter));
-        // `getent` would take digits for a uid, and a leading sign too.
+        // `getent` would take digits for a uid, also after a sign.
         let is_number = name.trim_start_matches(['+', '-']).chars().all(|letter| letter.is_ascii_digit());
         if name.len() > NAME_BYTES || !is_plain || is_number {
-            let rule = format!("up to {NAME_BYTES} bytes of letters, digits and . _ - @ + \\");
-            return Err(Refused(format!(
-                "support for the name {name:?}: it needs {rule}, and not only digits"
-            )));
+            return Err(Refused(format!("support for the name {name:?}: {NAME_RULE}")));
         }
         let missing = || Refused(format!("an account named {name:?}"));
-        let [found, _, uid, gid, _, home, _] = &entry("passwd", name)?[..] else { return Err(missing()) };
+        let fields = entry("passwd", name)?;
+        let [found, _, uid, gid, _, home, _] = &fields[..] else { return Err(missing()) };
         if found != name {
             return Err(Refused(format!("an account named {name:?}, which it spells {found:?}")));
         }
         let (Ok(uid), Ok(gid)) = (uid.parse::<u32>(), gid.parse::<u32>()) else { return Err(missing()) };
+        let is_node = Some(uid) == node_uid()?;
         // To `setresuid` and `setresgid`, the highest number means "leave it".
-        if uid == 0 || uid == u32::MAX || gid == u32::MAX || name == NODE || Some(uid) == node_uid()? {
-            let why =
-                format!("the right to run jobs as {name}, which root and the node's own account never do");
-            return Err(Refused(why));
+        if uid == 0 || uid == u32::MAX || gid == u32::MAX || is_node || name == NODE {
+            let why = "which root and the node's own account never do";
+            return Err(Refused(format!("the right to run jobs as {name}, {why}")));
         }
         let groups = look_up(&["id", "-G", "--", name])?.ok_or_else(missing)?;
         let groups: Vec<String> = groups.split(' ').map(String::from).collect();
@@ -171,15 +166,17 @@ pub fn main() -> ExitCode {
 }
 
 fn serve(node: &mut UnixStream, group: &str) -> Result<(), NoMember> {
-    let peer = rustix::net::sockopt::socket_peercred(&*node).map(|peer| peer.uid.as_raw());
-    if peer.is_err() || peer.ok() != node_uid()? {
+    let broken = |error: io::Error| Refused(format!("a connection ({error})"));
+    let peer = rustix::net::sockopt::socket_peercred(&*node).map_err(|error| broken(error.into()))?;
+    if Some(peer.uid.as_raw()) != node_uid()? {
         return Err(Refused(format!("the right to use the starter, which only the account {NODE} has")));
     }
-    let name = read_name(node).map_err(|error| Refused(format!("a connection ({error})")))?;
+    let name = read_name(node).map_err(broken)?;
     let member = Member::named(group, &name)?;
     // As for PAM, the account has expired from the beginning of that day on.
-    let expiry_day = entry("shadow", &name)?.get(7).and_then(|day| day.parse::<u64>().ok());
-    if expiry_day.is_some_and(|day| day <= today()) {
+    if let [_, _, _, _, _, _, _, expiry_day, _] = &entry("shadow", &name)?[..]
+        && expiry_day.parse().is_ok_and(|day: u64| day <= today())
+    {
         return Err(Refused(format!("{EXPIRED}: see `chage --list` for {name}")));
     }
     let runner = start(&member).map_err(|error| Refused(format!("a runner ({error})")))?;
