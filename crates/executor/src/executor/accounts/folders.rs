@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use futures_util::stream;
@@ -19,6 +19,8 @@ use crate::runner::shares::threads::on_own_thread;
 
 /// Most folders that are visited at once. Not one, because a runner may stall.
 const CONCURRENCY: usize = 8;
+/// How long it holds that an account is no member any more.
+const FORMER_VALID: Duration = Duration::from_secs(60);
 
 /// What the folders of all accounts take.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,6 +39,7 @@ pub(super) struct Visit {
     /// Empty if the uid has no account, or its lookup got no answer.
     pub(super) account: String,
     found: Found,
+    at: Instant,
 }
 
 #[derive(Debug)]
@@ -91,14 +94,22 @@ impl Runners {
     fn is_unchanged(&self, uid: u32) -> bool {
         let account = match self.visits.lock().get(&uid) {
             None | Some(Visit { found: Found::Nothing, .. }) => return false,
+            Some(Visit { found: Found::FormerMember, at, .. }) if at.elapsed() >= FORMER_VALID => {
+                return false;
+            }
             Some(visit) => visit.account.clone(),
         };
         !self.accounts.lock().contains_key(&account)
     }
 
     async fn visit(self: &Arc<Self>, settings: &AccountSettings, uid: u32, cleans: bool) -> Visit {
-        let (find, group) = (settings.find_member, settings.group.clone());
-        let look_up = move || account_name(uid)?.map(|name| find(&group, &name)).transpose();
+        let AccountSettings { group, find_member, find_group, .. } = settings.clone();
+        let look_up = move || {
+            // A directory service that is down knows neither the group nor its members.
+            find_group(&group).map_err(|lack| NoMember::NoAnswer(lack.to_string()))?;
+            let Some(name) = account_name(uid)? else { return Ok(None) };
+            find_member(&group, &name).map(Some)
+        };
         let (account, found) = match on_own_thread(look_up).await {
             Ok(Ok(Some(member))) => {
                 let found = self.measure(settings, &member.name, cleans).await;
@@ -108,7 +119,7 @@ impl Runners {
             Ok(Err(NoMember::Outside { name, .. })) => (name, Found::FormerMember),
             Ok(Ok(None) | Err(NoMember::Refused(_))) => (String::new(), Found::FormerMember),
         };
-        Visit { account, found }
+        Visit { account, found, at: Instant::now() }
     }
 
     async fn measure(self: &Arc<Self>, settings: &AccountSettings, account: &str, cleans: bool) -> Found {
