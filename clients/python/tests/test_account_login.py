@@ -74,7 +74,10 @@ def stop_service(monkeypatch):
 
 def test_the_last_login_is_used_while_the_node_is_down(server, answer_with, monkeypatch):
     token = f"account.{int(time.time()) + 3600}.new"
-    answer_with(token)
+    answer_with(token, token)
+    Nodes([], None, None, 1, "")
+    assert _account_login._read_kept() is None, "without TLS"
+    monkeypatch.setattr(_account_login, "KEPT_SCHEME", "http://")
     Nodes([], None, None, 1, "")
     stop_service(monkeypatch)
     assert Nodes([], None, None, 1, "").json("GET", "/x") == {"ok": True}
@@ -83,6 +86,7 @@ def test_the_last_login_is_used_while_the_node_is_down(server, answer_with, monk
 
 def test_without_a_valid_login_the_default_ports_are_not_asked(server, answer_with, monkeypatch):
     monkeypatch.setattr(_http, "LOCAL_SERVERS", (server.url,))
+    monkeypatch.setattr(_account_login, "KEPT_SCHEME", "http://")
     answer_with("account.1.new")
     Nodes([], None, None, 1, "")
     stop_service(monkeypatch)

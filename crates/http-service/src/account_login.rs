@@ -23,6 +23,8 @@ use crate::token::account::{AccountToken, LIFETIME_S};
 pub const LOGIN_SOCKET: &str = "/run/understudy/login";
 /// The service of a machine with accounts has this file. Unlike the socket, it stays while the node is stopped.
 const SERVICE_MARK: &str = "/etc/systemd/system/understudy.service.d/accounts.conf";
+/// How a refusal begins if the node cannot tell whether the account is a member. Earlier clients know no third kind of answer.
+pub const UNDECIDED: &str = "this machine lacks an answer";
 /// How long a client waits for a node that restarts, and for its answer.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a client waits for the answer if it can do without.

@@ -16,6 +16,10 @@ LOGIN_SOCKET = "/run/understudy/login"
 #: The service of a machine with accounts has this file. Unlike the socket, it stays while the node is stopped.
 SERVICE_MARK = "/etc/systemd/system/understudy.service.d/accounts.conf"
 DOWN = "the service of this machine is down; `systemctl status understudy` says why"
+#: How a refusal begins if the node cannot tell whether the account is a member.
+UNDECIDED = "this machine lacks an answer"
+#: Only logins with such servers are kept. Without TLS, whoever listens at the port of a node would get the token.
+KEPT_SCHEME = "https://"
 #: How long a node that restarts is waited for.
 LOGIN_TIMEOUT_S = 30.0
 #: How long its answer is waited for if there is a token already.
@@ -52,10 +56,10 @@ class AccountLogin:
         self.is_node_down = False
         try:
             self._ask(0 if kept and len(kept["servers"]) > OWN_ADDRESSES else LOGIN_TIMEOUT_S)
-        except ServiceDown:
-            if not kept:
+        except NotLoggedIn as why:
+            self.is_node_down = isinstance(why, ServiceDown)
+            if not kept or not (self.is_node_down or str(why).startswith(UNDECIDED)):
                 raise
-            self.is_node_down = True
             self._use(kept)
         if not set(asked) <= set(self.servers):
             raise NotLoggedIn(f"its token goes only to {', '.join(self.servers)}")
@@ -134,7 +138,9 @@ def _read_kept() -> dict[str, Any] | None:
 def _update_kept(answer: dict[str, Any]) -> None:
     """Keeps a login, or removes the kept one after a refusal."""
     file, kept, new = _kept_file(), _read_kept(), answer.get("login")
-    if not new:
+    if str(answer.get("refused")).startswith(UNDECIDED):
+        return
+    if not new or not all(server.startswith(KEPT_SCHEME) for server in new["servers"]):
         file.unlink()
         return
     if kept and kept["servers"] == new["servers"] and _valid_until(new) < _valid_until(kept) + REPLACE_AFTER_S:

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use http_service::account_login::{
-    AccountLogin, AccountSession, KeptLogin, LOGIN_SOCKET, LoginAnswer, machine_has_accounts,
+    AccountLogin, AccountSession, KeptLogin, LOGIN_SOCKET, LoginAnswer, UNDECIDED, machine_has_accounts,
 };
 
 use crate::requests::client::{ClientFlags, NO_TOKEN};
@@ -50,7 +50,10 @@ pub(crate) fn ask(waits: bool) -> Option<Result<AccountLogin, NoLogin>> {
     }
     match answer {
         LoginAnswer::Login(login) => Some(Ok(login)),
-        LoginAnswer::Refused(why) => Some(Err(NoLogin::Refused(safe(&why)))),
+        LoginAnswer::Refused(why) => {
+            let kept = kept.filter(|_| why.starts_with(UNDECIDED));
+            Some(kept.ok_or_else(|| NoLogin::Refused(safe(&why))))
+        }
     }
 }
 

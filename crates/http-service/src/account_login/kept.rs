@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use nix::libc::{O_NOFOLLOW, O_NONBLOCK};
 use nix::unistd::geteuid;
 
-use super::{ANSWER_BYTES, AccountLogin, LoginAnswer};
+use super::{ANSWER_BYTES, AccountLogin, LoginAnswer, UNDECIDED};
 use crate::login::now_s;
 
 /// A kept login is replaced by one that is valid so many seconds longer. Writing it for each command would be slow on NFS.
@@ -45,8 +45,10 @@ impl KeptLogin {
     /// Keeps a login, or removes the kept one after a refusal. Commands work without the file, so errors are ignored.
     pub fn update(&self, answer: &LoginAnswer) {
         let _ = match answer {
+            LoginAnswer::Login(login) if !has_tls(login) => fs::remove_file(&self.0),
             LoginAnswer::Login(login) if self.is_as_good_as(login) => Ok(()),
             LoginAnswer::Login(_) => self.write(answer),
+            LoginAnswer::Refused(why) if why.starts_with(UNDECIDED) => Ok(()),
             LoginAnswer::Refused(_) => fs::remove_file(&self.0),
         };
     }
@@ -60,6 +62,11 @@ impl KeptLogin {
         self.0.parent().map_or(Ok(()), fs::create_dir_all)?;
         system::folders::write_private(&self.0, &serde_json::to_vec(answer)?)
     }
+}
+
+/// Without TLS, whoever listens at the port of a node that is down would get the token.
+fn has_tls(login: &AccountLogin) -> bool {
+    login.servers.iter().all(|server| server.starts_with("https://"))
 }
 
 /// The time in [the token](crate::token::account).

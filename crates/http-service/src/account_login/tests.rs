@@ -46,6 +46,15 @@ async fn a_member_has_the_default_role_unless_a_person_or_the_token_file_has_ano
 }
 
 #[test]
+fn a_new_person_gets_no_higher_role_than_the_name_has() {
+    let mut node = security(&format!("{ADMIN}\nben read {OTHER}\nops admin 2{OTHER}"));
+    let names = ["anna", "ben", "ops"];
+    assert_eq!(names.map(|name| node.role_of_new(name)), [Role::Own, Role::Read, Role::Submit]);
+    node.members_role = None;
+    assert_eq!(names.map(|name| node.role_of_new(name)), [Role::Submit, Role::Read, Role::Submit]);
+}
+
+#[test]
 fn a_token_holds_only_as_an_admin_has_signed_it_and_for_its_time() {
     let node = security(&format!("{ADMIN}\nben submit {OTHER}"));
     let token = signed(&node, u64::MAX);
@@ -145,6 +154,11 @@ fn a_kept_login_is_private_and_used_only_while_it_is_valid() {
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o666)).unwrap();
     assert!(kept.read().is_none(), "others may have written it");
+    kept.update(&LoginAnswer::Refused(UNDECIDED.into()));
+    assert!(file.exists());
     kept.update(&LoginAnswer::Refused("no member".into()));
     assert!(!file.exists());
+    let servers = vec!["http://127.0.0.1:3002".into()];
+    kept.update(&LoginAnswer::Login(AccountLogin { servers, ..login(first) }));
+    assert!(!file.exists(), "anybody could listen there");
 }
