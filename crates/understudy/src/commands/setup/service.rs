@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use client_cli::exit::{Exit, Failure, Outcome};
 use client_cli::output::{print_notice, quoted, safe};
+use nix::unistd::{setegid, seteuid, setgroups};
 use node::settings::Settings;
 
 use super::first_start::{self, SetUp};
@@ -99,7 +100,7 @@ fn give_to_user<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> Result<(), 
 }
 
 /// Gives the data folder that `node.toml` names to the service's user. The node can write that file, so only [`DATA`] is changed.
-pub(super) fn give_saved_data(data: &Path) -> Result<(), Failure> {
+fn give_saved_data(data: &Path) -> Result<(), Failure> {
     if data.starts_with(DATA) {
         return give_to_user([&DATA.into()]);
     }
@@ -109,6 +110,26 @@ pub(super) fn give_saved_data(data: &Path) -> Result<(), Failure> {
          if you have chosen that folder, run: sudo chown -R {USER}:{USER} {folder}"
     ));
     Ok(())
+}
+
+/// Does work in the data folder that `node.toml` names with the rights of the service's user. Root would follow the node's links.
+pub(super) fn as_user<T>(data: &Path, work: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+    if data.starts_with(DATA) {
+        call(Command::new("install").args(["-d", "-m", "700", "-o", USER, "-g", USER, DATA]))?;
+    }
+    let number = |flag| {
+        let printed = call(Command::new("id").args([flag, USER]))?;
+        printed.parse::<u32>().map_err(|_| Failure::error(format!("id has printed {printed:?} for {USER}")))
+    };
+    let become_account = |uid: u32, gid: u32| {
+        let changed = setegid(gid.into()).and_then(|()| seteuid(uid.into()));
+        changed.map_err(|error| Failure::error(format!("changing the account: {error}")))
+    };
+    setgroups(&[]).map_err(|error| Failure::error(format!("leaving the groups of root: {error}")))?;
+    become_account(number("-u")?, number("-g")?)?;
+    let outcome = work();
+    become_account(0, 0)?;
+    outcome
 }
 
 /// Where the path of the data folder comes from.

@@ -83,20 +83,24 @@ impl NodeFiles {
         let is_running =
             TcpListener::bind(&address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
         let mut set_up = SetUp::Again;
-        if typed == Typed::Init && !is_running && founding::found_again(&file, &settings)? {
-            set_up = SetUp::FoundedAgain;
+        let was_killed = self.file(UNFINISHED).exists();
+        if typed == Typed::Init && !is_running {
+            let found = || founding::found_again(&file, &settings);
+            // A command that was killed may not have made the service's user.
+            let is_of_user = self.is_service && !was_killed;
+            let is_new = if is_of_user { service::as_user(&settings.data, found)? } else { found()? };
+            if is_new {
+                set_up = SetUp::FoundedAgain;
+            }
         }
         if !is_running {
             founding::require_data_or_address(&file, &settings)?;
         }
-        let was_killed = self.file(UNFINISHED).exists();
         if was_killed && self.is_service {
             let mut written = KEY_FILES.map(|name| self.file(name)).to_vec();
             written.retain(|key| key.exists());
             written.push(file.clone());
             service::install(role, &self.folder, &written, &settings, service::DataPath::Saved)?;
-        } else if self.is_service && set_up == SetUp::FoundedAgain {
-            service::give_saved_data(&settings.data)?;
         }
         self.log_in(&settings, was_killed);
         if was_killed {
