@@ -37,7 +37,7 @@ const COMMON_FLAGS: [(&[&str], &str); 16] = [
     (&["retry"], "state name batch reason timeout memory env input yes"),
     (&["batch retry"], "timeout memory env input payload max-attempts final"),
     (&["up"], "workers slots dir port restore isolate config webhook-allow"),
-    (&["init", "join"], "service from dir name advertise slots gpus isolate listen allow"),
+    (&["init", "join"], "service accounts from dir name advertise slots gpus isolate listen allow"),
     (&["master", "worker"], "config name data listen join slots allow cluster-key-file token-file"),
     (&["config show", "config check"], "origin config json"),
     (&["client-web", "logdb"], "config listen servers logdb database pull token-file"),
