@@ -13,6 +13,7 @@ says 'change the keys' admin a 'understudy join --accounts lab'
 soon is ben ben a 'understudy exec id -un'
 anna a 'understudy submit --name on-b --node b -- id -un' >/dev/null 2>&1
 says 'worker.accounts' anna a 'understudy why on-b'
+says 'no job of a member can start on b: it has no accounts' anna a 'understudy status'
 for machine in b c; do admin $machine 'understudy join --accounts lab' >/dev/null 2>&1; done
 touch go
 anna a "understudy release $waited; understudy wait waited on-b running" >/dev/null 2>&1

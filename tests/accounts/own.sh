@@ -8,8 +8,9 @@ says 'exit 1' ben a "understudy output $job"
 anna c "understudy schedule add '@every 1s' --name tick --workdir \$HOME -- sh -c 'id -un >tick'" >/dev/null 2>&1
 soon is anna anna a 'cat tick'
 
-# The same for a person who is invited with that role, whose schedules the ledger knows as such.
-ben a "$(admin a 'understudy invite --user ben --role own' 2>"$MACHINES/invited" | grep -o 'understudy login .*')" >/dev/null
+# The same for a person who is invited, and keeps that role. The ledger knows their schedules as such.
+says 'with the role own' ben a "$(admin a 'understudy invite --user ben' 2>"$MACHINES/invited" | grep -o 'understudy login .*')"
+says 'exit 1' ben a "understudy output $job"
 fails grep -q no-isolation invited
 ben a "understudy schedule add '@every 1s' --name tick --workdir \$HOME -- sh -c 'id -un >tick'" >/dev/null 2>&1
 soon is ben ben a 'cat tick'

@@ -23,8 +23,19 @@ is ben ben c 'understudy exec --node c id -un'
 is ben ben b 'understudy exec --node a id -un'
 is ben ben a 'understudy exec --node b id -un'
 
+# An old node gets all fields but the shell's. Both versions take more schedules than the role own may have later.
+is "$homes/ben $(umask)" ben c "umask 027; understudy exec --node a sh -c 'echo \$HOME \$(umask)'"
+machines as root c understudy slurm install "$MACHINES/c.bin" >/dev/null 2>&1
+is ben ben c "sbatch --quiet --wait --array 1 --output out --wrap 'id -un'; cat out"
+add_large='understudy schedule add @yearly --name large-$number sh "#$(printf %120000s)" >/dev/null'
+ben a "for number in \$(seq 72); do $add_large; done"
+admin a 'understudy status --verify' >/dev/null
+
 update b
 update c
+soon is 0027 ben c "umask 027; understudy exec sh -c umask"
+soon says 'the schedules of ben together have at most' ben a "number=\$RANDOM; $add_large"
+admin a 'understudy status --verify' >/dev/null
 touch go
 anna b 'understudy wait running' >/dev/null 2>&1
 is $'before\nanna' anna b 'understudy output running'

@@ -7,7 +7,7 @@ says understudy understudy run -- id -un
 understudy submit --name running sh 'touch /tmp/began; until [ -e /run/go ]; do sleep 1; done; id -un' >/dev/null
 within 120 test -e /tmp/began
 
-within 60 says 'change the keys*An admin of the cluster' sudo understudy join --service --accounts lab
+within 60 says 'change the keys*systemctl restart understudy*An admin of the cluster' sudo understudy join --service --accounts lab
 says anna anna 'cd; understudy exec id -un'
 touch /run/go
 understudy wait running >/dev/null
@@ -28,3 +28,4 @@ systemctl daemon-reload
 systemctl start understudy
 within 120 says understudy understudy run -- id -un
 fails test -e /run/understudy/login
+fails says 'service of this machine' anna 'understudy status' 2>/dev/null

@@ -1,5 +1,6 @@
 //! The complete router with a fake event loop that holds a real ledger.
 
+mod accounts;
 mod bad_input;
 mod batches;
 mod cache;

@@ -33,3 +33,13 @@ fn the_role_own_needs_no_sandbox() {
 fn a_running_cluster_gets_accounts() {
     story("conversion");
 }
+
+#[test]
+fn a_job_behaves_as_in_a_login() {
+    story("login");
+}
+
+#[test]
+fn a_lookup_has_three_answers() {
+    story("directory");
+}

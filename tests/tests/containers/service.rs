@@ -258,6 +258,11 @@ fn jobs_of_the_service_work_as_in_a_shell_and_outlast_an_update_of_a_library() {
 }
 
 #[test]
+fn a_service_with_accounts_works_as_the_manual_says() {
+    run_story(include_str!("service/accounts.sh"), |_| {});
+}
+
+#[test]
 fn the_printed_commands_make_a_cluster_of_a_package_that_was_started_without_init() {
     run_story(include_str!("service/from_package.sh"), |given| {
         output(tests::process::package_deb().arg("--node").arg(program()).arg(given));

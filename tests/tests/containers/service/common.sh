@@ -29,13 +29,13 @@ end_job() {
   understudy wait "$job"
   rm /tmp/began /tmp/end
 }
-# needrestart must have noticed the service, and left it alone.
+# needrestart must have noticed the service, or the unit that is named, and left it alone.
 update_library() {
   library=$(realpath /usr/lib/*/libsqlite3.so.0)
   cp "$library" "$library.new"
   mv "$library.new" "$library"
   succeeds needrestart -l -r a
-  sed -n '/being deferred/,$p' /tmp/said | grep understudy.service
+  sed -n '/being deferred/,$p' /tmp/said | grep "${1:-understudy.service}"
 }
 
 eventually systemctl is-active multi-user.target
