@@ -155,6 +155,7 @@ const SECTIONS: &[(&str, &[Limit])] = &[
         Limit("Threads of a node that wait for the folders of jobs", "crates/executor/src/runner/shares/threads.rs", "MAX_THREADS", "The node takes no jobs until one is free"),
         Limit("Processes of ended jobs that a node cannot kill", "crates/executor/src/os/stuck.rs", "MAX_STUCK", "The node takes no jobs until one has ended"),
         Limit("Time for which a node tries to end a job's [containers](../guarantees.md#containers-that-outlive-their-job)", "crates/executor/src/supervisor/docker/leftovers.rs", "RETRY_TIMEOUT", "It logs a warning"),
+        Limit("Time for which a node uses the last answer about a member while its directory service gives none", "crates/executor/src/executor/accounts/lookup.rs", "KEPT", "Their jobs wait, and they cannot log in"),
         Limit("Accounts for which a node remembers what they lack", "crates/executor/src/executor/lacks.rs", "MAX_ACCOUNTS", "A job of the oldest one is tried there again"),
         Limit("Backups that a node makes at once", API, "BACKUPS", ""),
     ]),
