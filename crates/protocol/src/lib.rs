@@ -18,6 +18,7 @@
 extern crate alloc;
 
 pub mod accounts;
+pub mod client_shell;
 pub mod closed_folders;
 mod cluster;
 pub mod codec;
@@ -56,8 +57,8 @@ pub use job::outcome::{Outcome, StderrRun};
 pub use job::states::{AttemptEnd, AttemptState, BatchCounts, FailureReason, JobState};
 pub use job::{Attempt, BUILT_IN_CLASSES, EXEC_SCRIPT, EndRecord, IfUnsatisfiable, Job, JobSpec};
 pub use job::{
-    adjustment, attempt_details, batch, cache, client_shell, file_metadata, job_extensions, lasting_failure,
-    parents, pipeline, recodex, requires, schedule, sharing, start_time, stored_file, webhook,
+    adjustment, attempt_details, batch, cache, file_metadata, job_extensions, lasting_failure, parents,
+    pipeline, recodex, requires, schedule, sharing, start_time, stored_file, webhook,
 };
 pub use job_extensions::private_env::PrivateEnv;
 pub use job_extensions::{JobExtensions, KeyLimits, RetryRule, chunk_rounds, failed_nodes};

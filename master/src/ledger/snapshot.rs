@@ -18,6 +18,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::mem::replace;
 
 use protocol::level::{self, ProgramTooOld};
 use protocol::sharing::SharedValues;
@@ -358,10 +359,7 @@ impl LedgerBuilder {
     fn add_part(&mut self, part: SnapshotPart) -> Result<(), BadSnapshot> {
         let fits = match part {
             SnapshotPart::Head(header) => return self.begin(header),
-            SnapshotPart::End(totals) => {
-                self.totals = Some(totals);
-                true
-            }
+            SnapshotPart::End(totals) => self.totals.replace(totals).is_none(),
             SnapshotPart::Former(former) => self.take_former(former),
             SnapshotPart::Members { last_number, members } => {
                 self.ledger.members.restore(last_number, members)
@@ -384,7 +382,7 @@ impl LedgerBuilder {
                 true
             }
             SnapshotPart::Recodex(record) => {
-                core::mem::replace(&mut self.ledger.recodex.record, record) == RecodexRecord::default()
+                replace(&mut self.ledger.recodex.record, record) == RecodexRecord::default()
             }
             SnapshotPart::Parents(ends) => {
                 ends.into_iter().all(|(id, end)| self.ledger.restore_parent(id, end))
@@ -412,17 +410,15 @@ impl LedgerBuilder {
                 self.ledger.wall_ms = wall_ms;
                 wall_ms < self.ledger.latest_wall_ms
             }
-            SnapshotPart::FilesFloor(upto) => core::mem::replace(&mut self.ledger.files_floor, upto) == 0,
-            SnapshotPart::Absences(all) => {
-                core::mem::replace(&mut self.ledger.absences, all) == Absences::default()
-            }
+            SnapshotPart::FilesFloor(upto) => replace(&mut self.ledger.files_floor, upto) == 0,
+            SnapshotPart::Absences(all) => replace(&mut self.ledger.absences, all) == Absences::default(),
             SnapshotPart::Ephemeral(nodes) => self.ledger.members.restore_ephemeral(nodes),
-            SnapshotPart::People(all) => core::mem::replace(&mut self.ledger.people, all).version == 0,
-            SnapshotPart::OwnNames(all) => core::mem::replace(&mut self.ledger.own_names, all).is_empty(),
-            SnapshotPart::Runs(all) => core::mem::replace(&mut self.ledger.runs, all).is_empty(),
-            SnapshotPart::Accounts => !core::mem::replace(&mut self.ledger.accounts.is_on, true),
+            SnapshotPart::People(all) => replace(&mut self.ledger.people, all).version == 0,
+            SnapshotPart::OwnNames(all) => replace(&mut self.ledger.own_names, all).is_empty(),
+            SnapshotPart::Runs(all) => replace(&mut self.ledger.runs, all).is_empty(),
+            SnapshotPart::Accounts => !replace(&mut self.ledger.accounts.is_on, true),
             SnapshotPart::AccountRules(all) => {
-                core::mem::replace(&mut self.ledger.accounts.rules, all) == Arc::default()
+                replace(&mut self.ledger.accounts.rules, all) == Arc::default()
             }
             SnapshotPart::Started(starts) => {
                 starts.into_iter().all(|started| self.ledger.key_usage.restore(started))
@@ -437,12 +433,12 @@ impl LedgerBuilder {
     }
 
     fn take_numbering(&mut self, numbering: JobNumbering) -> bool {
-        core::mem::replace(&mut self.ledger.numbering, numbering) == usual_numbering(self.ledger.level)
+        replace(&mut self.ledger.numbering, numbering) == usual_numbering(self.ledger.level)
     }
 
     /// Adds the piece `Former`. Returns false if it occurs twice or is too long.
     fn take_former(&mut self, former: Vec<ClusterId>) -> bool {
-        let fits = !core::mem::replace(&mut self.has_former, true) && former.len() <= RECOVERIES as usize;
+        let fits = !replace(&mut self.has_former, true) && former.len() <= RECOVERIES as usize;
         self.ledger.former = former;
         fits
     }

@@ -2,12 +2,13 @@
 
 mod handover;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use file_store::Tree;
 use protocol::accounts::home_missing;
-use protocol::{AttemptEnd, FailureReason, LossCause, Outcome, WarningCode};
+use protocol::{AttemptEnd, FailureReason, LossCause, Outcome, Warning, WarningCode};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
@@ -179,18 +180,10 @@ impl Runner {
                 let mut outcome =
                     outcome(exit, kill_reason, times.limits, &held.capture, usage.memory_peak_bytes);
                 outcome.warnings.extend(killed);
-                let missing_home = files.missing_home.clone().filter(|_| !is_folder_clean);
-                let is_in_workdir = files.workdir.is_some();
+                let home = MissingHome::of(&files).filter(|_| !is_folder_clean);
                 let work = (supervisor.work(), is_folder_clean);
                 let mut outcome = files.add_to(outcome, work, &workdir, running, &held.capture).await;
-                if let Some(home) = missing_home {
-                    let left = if is_in_workdir {
-                        left_behind(&Tree::from(&supervisor.work()), &[], &[])
-                    } else {
-                        outcome.left_behind()
-                    };
-                    outcome.warnings.extend(home_missing(&home, &left));
-                }
+                outcome.warnings.extend(home.and_then(|home| home.warning(&outcome, &supervisor.work())));
                 if launcher_failed { Err(RunError::NotLaunched(Box::new(outcome))) } else { Ok(outcome) }
             }
         };
@@ -209,6 +202,25 @@ impl Runner {
             ends_at: program.times.began.after(Duration::from_millis(timeout_ms)),
         });
         WatchedWorkdir::new(self.shares.watch(Vec::from_iter(folder)), limit)
+    }
+}
+
+/// The home folder in whose place a program has its own folder.
+struct MissingHome {
+    path: String,
+    is_in_workdir: bool,
+}
+
+impl MissingHome {
+    fn of(files: &ExpectedFiles) -> Option<Self> {
+        Some(Self { path: files.missing_home.clone()?, is_in_workdir: files.workdir.is_some() })
+    }
+
+    /// Only the outcome of a program that ran in its `own` folder names what it has left there.
+    fn warning(&self, outcome: &Outcome, own: &Path) -> Option<Warning> {
+        let left =
+            if self.is_in_workdir { left_behind(&Tree::from(own), &[], &[]) } else { outcome.left_behind() };
+        home_missing(&self.path, &left)
     }
 }
 

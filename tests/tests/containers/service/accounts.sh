@@ -18,9 +18,7 @@ eventually anna understudy exec true
 grep understudy.slice "/proc/$(systemctl show --value -p MainPID understudy)/cgroup"
 
 # A job outlasts an update of its library, and the expiry of its account. Further jobs wait. A locked password stops none.
-understudy() { anna /usr/local/bin/understudy "$@"; }
-begin_job
-unset -f understudy
+begin_job anna
 update_library understudy-starter@
 usermod --lock anna
 anna understudy exec true

@@ -17,9 +17,9 @@ said() { grep -F -- "$1" /tmp/said; }
 obey() { grep '^  sudo ' /tmp/said | sed 's/sudo //g' | bash -ex; }
 anna() { setpriv --reuid anna --regid anna --init-groups env -i HOME=/home/anna USER=anna PATH=/usr/local/bin:/usr/bin "$@"; }
 node_runs() { cmp "$1" "/proc/$(systemctl show --value -p MainPID understudy)/exe"; }
-# This job has a library loaded, and fails if it is interrupted.
+# This job has a library loaded, and fails if it is interrupted. An argument names who submits it.
 begin_job() {
-  job=$(understudy submit --at-most-once -- python3 -c 'import os, sqlite3, time
+  job=$("${1:-env}" understudy submit --at-most-once -- python3 -c 'import os, sqlite3, time
 open("/tmp/began", "w").close()
 while not os.path.exists("/tmp/end"): time.sleep(0.1)')
   eventually test -e /tmp/began

@@ -39,17 +39,7 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
     let mut file = PipelineFile::read(&flags.file)?;
     let name = schedule_name(&file)?;
     let path = format!("{}/{}", routes::SCHEDULES, encoded(&name));
-    let mut stored = match client.get::<Answer<Schedule>>(&path).await {
-        Err(error) if routes::is_unknown(&error) => None,
-        answer => Some(answer?),
-    };
-    if stored.as_ref().is_some_and(|stored| stored.pipeline.is_none()) {
-        let remove = format!("understudy schedule remove {}", quoted(&name));
-        return Err(file.error(
-            "name",
-            &format!("the schedule of a single job has this name: choose another, or remove it: {remove}"),
-        ));
-    }
+    let mut stored = read_stored(client, &file, &name, &path).await?;
     let mut definition = times(&file, stored.as_deref())?;
     let mut uploads = Uploads::new((!flags.dry_run).then_some(client));
     file.add_inputs(&mut uploads).await?;
@@ -114,6 +104,27 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
         warnings::print_with_older(&stored.warnings, stored.warning.as_ref());
     }
     Ok(Exit::Ok)
+}
+
+/// The pipeline that has this name, if there is one.
+async fn read_stored(
+    client: &Client,
+    file: &PipelineFile,
+    name: &str,
+    path: &str,
+) -> Result<Option<Answer<Schedule>>, Failure> {
+    let stored = match client.get::<Answer<Schedule>>(path).await {
+        Err(error) if routes::is_unknown(&error) => return Ok(None),
+        answer => answer?,
+    };
+    if stored.pipeline.is_none() {
+        let remove = format!("understudy schedule remove {}", quoted(name));
+        return Err(file.error(
+            "name",
+            &format!("the schedule of a single job has this name: choose another, or remove it: {remove}"),
+        ));
+    }
+    Ok(Some(stored))
 }
 
 /// The owner of the stored pipeline, unless that is the caller, or the file names them for all steps.
