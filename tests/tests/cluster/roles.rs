@@ -18,7 +18,7 @@ fn least_role(route: &api_types::Route) -> usize {
     match route.operation {
         ForgetNode | DrainNode | UndrainNode | RestartNode | StopNode | ResumeNode | CleanDisks
         | ShrinkDisk | GetBackup | TransferLeadership | PublishMessage => 2,
-        AddToken | RemovePerson | CreateInvitation | ListInvitations | WithdrawInvitation => 2,
+        AddToken | RemovePerson | GetAccount | CreateInvitation | ListInvitations | WithdrawInvitation => 2,
         GetAlerts | SetAlerts | RemoveAlerts | TestAlerts => 2,
         WaitForJobs => 0,
         _ if route.method == "GET" => 0,

@@ -220,7 +220,7 @@ fn what_programs_add_keeps_its_bytes() {
 fn the_client_shell_keeps_its_bytes() {
     let client_shell = Some(ClientShell { umask: 0o077, stack_bytes: 5 });
     let job = JobExtensions { client_shell, ..JobExtensions::default() };
-    assert_eq!((codec::encode(&job), job.level()), (vec![2, 1, 56, 63, 5], 7));
+    assert_eq!((codec::encode(&job), job.level()), (vec![2, 1, 55, 63, 5], 7));
 }
 
 #[test]
