@@ -15,9 +15,9 @@ use crate::requests::client::Client;
 use crate::terminal::output::safe;
 use crate::terminal::warnings;
 
-/// The `PATH` that systemd gives a service, and so its jobs.
-const SYSTEM_FOLDERS: [&str; 6] =
-    ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+/// The `PATH` that systemd gives a service, and so its jobs. snapd adds the last one.
+const SYSTEM_FOLDERS: [&str; 7] =
+    ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin", "/snap/bin"];
 
 /// The value of [`FIELD`] for this process. Accounts need tokens, and a cluster without accounts leaves the field out.
 pub(crate) fn current(client: &Client) -> Option<Value> {
