@@ -4,11 +4,11 @@
 //! The file holds [`VERSION`] and then the record, in postcard encoding. Postcard has no field names, so a change of any type in the
 //! record needs a new version, and later releases must still read this one.
 
+use std::ffi::CString;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, Write as _};
-use std::os::unix::process::CommandExt as _;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use executor::{Descriptor, ExecutorHandover};
 use node_core::HandedAttempts;
@@ -46,10 +46,6 @@ impl HandoverRecord {
         let _file = match self.write() {
             Ok(file) => file,
             Err(error) => return error,
-        };
-        let execute = |program: &Path| {
-            let mut args = std::env::args_os();
-            Command::new(program).arg0(args.next().unwrap_or_default()).args(args).exec()
         };
         let error = execute(&self.program);
         // The file has changed since it was checked. The running program keeps the jobs alive.
@@ -105,6 +101,19 @@ impl HandoverRecord {
             }
         }
     }
+}
+
+/// Not by `Command::exec`, which stops ignoring SIGPIPE while other threads may still write to closed sockets.
+fn execute(program: &Path) -> io::Error {
+    let run = || -> io::Result<std::convert::Infallible> {
+        let mut args = Vec::new();
+        for arg in std::env::args_os() {
+            args.push(CString::new(arg.as_bytes())?);
+        }
+        Ok(nix::unistd::execv(&CString::new(program.as_os_str().as_bytes())?, &args)?)
+    };
+    let Err(error) = run();
+    error
 }
 
 #[cfg(test)]
