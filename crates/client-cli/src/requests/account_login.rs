@@ -50,10 +50,8 @@ pub(crate) fn ask(waits: bool) -> Option<Result<AccountLogin, NoLogin>> {
     }
     match answer {
         LoginAnswer::Login(login) => Some(Ok(login)),
-        LoginAnswer::Refused(why) => {
-            let kept = kept.filter(|_| why.starts_with(UNDECIDED));
-            Some(kept.ok_or_else(|| NoLogin::Refused(safe(&why))))
-        }
+        LoginAnswer::Refused(why) if why.starts_with(UNDECIDED) && kept.is_some() => kept.map(Ok),
+        LoginAnswer::Refused(why) => Some(Err(NoLogin::Refused(safe(&why)))),
     }
 }
 
@@ -76,7 +74,10 @@ pub(crate) fn apply(flags: &mut ClientFlags) {
 
 /// Fails if the command would ask the default ports of a machine with accounts without a login. Anybody's cluster may listen there.
 pub fn require(flags: &ClientFlags) -> Result<(), Failure> {
-    match OUTCOME.get().filter(|_| !flags.server_is_given) {
+    if flags.server_is_given {
+        return Ok(());
+    }
+    match OUTCOME.get() {
         Some(Err(NoLogin::Down)) => {
             Err(Failure::error(format!("{DOWN}\n--server URL names another cluster")))
         }

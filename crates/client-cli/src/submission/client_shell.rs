@@ -21,7 +21,10 @@ const SYSTEM_FOLDERS: [&str; 7] =
 
 /// The value of [`FIELD`] for this process. Accounts need tokens, and a cluster without accounts leaves the field out.
 pub(crate) fn current(client: &Client) -> Option<Value> {
-    let (stack_bytes, _) = getrlimit(Resource::RLIMIT_STACK).ok().filter(|_| client.has_token())?;
+    if !client.has_token() {
+        return None;
+    }
+    let (stack_bytes, _) = getrlimit(Resource::RLIMIT_STACK).ok()?;
     Some(ClientShell { umask: system::processes::umask(), stack_bytes }.to_json())
 }
 
@@ -37,7 +40,7 @@ pub(crate) async fn for_job(client: &Client, job: &JobFields) -> Option<Value> {
         );
         warnings::warn(WarningCode::LoginDiffers, safe(&text));
     }
-    current(client).filter(|_| job.home.is_some())
+    if job.home.is_some() { current(client) } else { None }
 }
 
 /// Gives [`FIELD`] to each job of a batch.

@@ -45,12 +45,12 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
     file.add_inputs(&mut uploads).await?;
     definition["pipeline"] = file.as_stored()?.into();
     let caller: Identity = client.get("/api/v1/self").await?;
+    let mut other_owner = None;
     if client.has_token() {
+        other_owner = stored.as_deref().and_then(|stored| owner_if_other(stored, &definition, &caller));
         let has_accounts = client.accounts_group().await.is_some();
         confine(&mut definition, &caller, stored.as_deref(), has_accounts);
     }
-    let other_owner = stored.as_deref().and_then(|stored| other_owner(stored, &definition, &caller));
-    let other_owner = other_owner.filter(|_| client.has_token());
     let changes = stored.as_ref().map(|stored| changes(&to_json(stored), &definition));
     let result = changes
         .as_ref()
@@ -66,7 +66,8 @@ pub(super) async fn run(client: &Client, flags: &ApplyFlags) -> Outcome {
     }
     if !flags.dry_run && (result != "unchanged" || hidden.is_some() || has_new_patterns) {
         // The cluster refuses all but an admin.
-        if let Some(owner) = other_owner.as_ref().filter(|_| caller.role == "admin" && !flags.yes) {
+        let needs_consent = caller.role == "admin" && !flags.yes;
+        if needs_consent && let Some(owner) = &other_owner {
             confirm(client, &name, owner).await?;
         }
         let earlier =
@@ -128,7 +129,7 @@ async fn read_stored(
 }
 
 /// The owner of the stored pipeline, unless that is the caller, or the file names them for all steps.
-fn other_owner(stored: &Schedule, definition: &Value, caller: &Identity) -> Option<String> {
+fn owner_if_other(stored: &Schedule, definition: &Value, caller: &Identity) -> Option<String> {
     let owner = &stored.submitter;
     let is_named = steps(definition).values().all(|step| step["submitter"] == **owner);
     let is_other = !owner.is_empty() && caller.name.as_ref() != Some(owner) && !is_named;

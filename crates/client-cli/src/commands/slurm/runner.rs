@@ -132,9 +132,10 @@ impl Running {
 
     /// The line that tells a member of files in the folder that has taken the place of their home.
     fn home_warning(&self) -> Option<String> {
-        let of_account = env::var(HOME_VARIABLE)
-            .ok()
-            .filter(|_| !warnings::is_silenced(WarningCode::HomeMissing.name()))?;
+        if warnings::is_silenced(WarningCode::HomeMissing.name()) {
+            return None;
+        }
+        let of_account = env::var(HOME_VARIABLE).ok()?;
         let mut left = Vec::new();
         for entry in fs::read_dir(&self.folder).ok()?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
