@@ -45,6 +45,10 @@ is 'nightly: created' apply anna date 'understudy pipeline apply p.yaml 2>&1 | g
 says 'unchanged*belongs to anna' apply ben date
 says 'belongs to anna*replace it?*nothing was changed' apply ben id 'echo n | script -qc "understudy pipeline apply p.yaml" /dev/null'
 says 'warning: the pipeline nightly belongs to anna*updated' apply ben id
+cp -r "$SOURCE/clients/python/src" python && chmod -R a+rX python
+schedule() { person "$1" a "PYTHONPATH=\$MACHINES/python python3 -c 'import understudy; understudy.Cluster().schedule(\"@daily\", [\"id\"], name=\"shared\")' 2>&1"; }
+is '' schedule anna
+says 'the schedule shared belongs to anna' schedule ben
 
 # With the node of her machine dead, her last login reaches the others. Who has none is told, and asks no default port.
 is 600 anna a 'stat -c %a .cache/understudy/login-*@a'
