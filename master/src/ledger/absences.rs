@@ -2,8 +2,8 @@
 
 use alloc::collections::BTreeMap;
 
-use protocol::absence::RESTART_WAIT_MS;
-use protocol::{Boot, Job, NodeId, Silence};
+use protocol::absence::{INTERACTIVE_WAIT_MS, RESTART_WAIT_MS};
+use protocol::{Boot, Job, LostAfter, NodeId, Silence};
 use serde::{Deserialize, Serialize};
 
 use crate::ledger::Ledger;
@@ -49,8 +49,14 @@ impl Ledger {
         let attempt = job.current().filter(|attempt| self.member(attempt.node).is_some())?;
         let age_ms =
             attempt.details.started_clock_ms.map_or(0, |at_ms| silence.since_ms.saturating_sub(at_ms));
-        let by_rule = job.spec.extensions.lost_after.or(silence.lost_after).map(|lost_after| AttemptWait {
-            until_ms: silence.since_ms.saturating_add(lost_after.wait_ms(age_ms)),
+        let own = job.spec.extensions.lost_after;
+        let mut wait_ms = own.or(silence.lost_after).map(|lost_after| lost_after.wait_ms(age_ms));
+        // A shell cannot start again elsewhere, so giving it up early would gain nothing.
+        if job.spec.extensions.interactive && !matches!(own, Some(LostAfter::Fixed(_))) {
+            wait_ms = wait_ms.max(Some(INTERACTIVE_WAIT_MS));
+        }
+        let by_rule = wait_ms.map(|wait_ms| AttemptWait {
+            until_ms: silence.since_ms.saturating_add(wait_ms),
             is_restart: false,
         });
         let restart = self.absences.restarts.get(&attempt.node).filter(|(boot, _)| attempt.boot <= *boot);

@@ -4,6 +4,7 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use protocol::absence::RESTART_WAIT_MS;
+use protocol::level::CHANNEL_LEVEL;
 use protocol::limits::{LIVENESS_MS, REPORT_MS};
 use protocol::{
     Answer, AttemptRef, AttemptState, Boot, ClusterChange, Command, CommandBatch, JobId, JobSpec, JobState,
@@ -223,6 +224,31 @@ fn auto_counts_the_age_in_cluster_time_over_a_change_of_leader() {
         bert(&mut scene).cut = true;
         let waited_ms = time_until_lost_ms(&mut scene, job);
         assert!(waits_ms.contains(&waited_ms), "{age_ms}: {waited_ms}");
+    }
+}
+
+#[test]
+fn an_interactive_job_is_waited_for() {
+    let cases = [
+        (None, None, 60_000),
+        (Some(LostAfter::Auto), None, 60_000),
+        (None, Some(LostAfter::Fixed(10_000)), 60_000),
+        (None, Some(LostAfter::Fixed(90_000)), 90_000),
+        (Some(LostAfter::Fixed(10_000)), None, 10_000),
+    ];
+    for (own, setting, expected_ms) in cases {
+        let mut scene = scene();
+        apply(&mut scene, Command::Configure(ClusterChange::Level(CHANNEL_LEVEL)));
+        scene.workers.values_mut().for_each(|worker| worker.level = CHANNEL_LEVEL);
+        scene.settings.lost_after = setting;
+        change_leader(&mut scene);
+        scene.advance(1_000);
+        let mut shell = waiting(own);
+        shell.extensions.interactive = true;
+        let job = scene.submit(shell);
+        bert(&mut scene).cut = true;
+        let waited_ms = time_until_lost_ms(&mut scene, job);
+        assert!(waited_ms.abs_diff(expected_ms) <= 1_000, "{own:?}, {setting:?}: {waited_ms}");
     }
 }
 

@@ -12,6 +12,8 @@ pub const LEVEL: u16 = 3;
 
 /// How long after the announcement of a restart the attempts of the node are waited for.
 pub const RESTART_WAIT_MS: u64 = 60_000;
+/// The shortest wait for an interactive job without a duration of its own. Its client tries to reconnect for as long.
+pub const INTERACTIVE_WAIT_MS: u64 = 60_000;
 /// [`LostAfter::Auto`] waits longer only for attempts that are older than this.
 pub const AUTO_AGE_MS: u64 = 60_000;
 /// The longest wait of [`LostAfter::Auto`].
