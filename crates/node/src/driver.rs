@@ -237,6 +237,10 @@ impl Driver {
 
     /// Handles an event of a snapshot thread or task.
     pub(crate) fn on_snapshot_event(&mut self, event: SnapshotEvent, inputs: &mut Vec<Input>) {
+        // A draft is published only when the history is durable up to its last command.
+        if matches!(event, SnapshotEvent::Drafted(_)) {
+            self.history_feed.request_checkpoint();
+        }
         self.snapshots.on_event(event, self.disk.as_ref(), inputs);
     }
 

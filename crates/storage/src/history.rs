@@ -143,6 +143,11 @@ impl History {
         is_full
     }
 
+    /// Has all queued batches made durable by the next regular checkpoint. Empty ones alone cause none.
+    pub fn request_checkpoint(&self) {
+        self.0.wake.notify_one();
+    }
+
     /// Queues the ended jobs and facts of a ledger that replaces the previous one. All earlier ones are missing from now on.
     pub fn restored(&self, ledger: &Ledger) {
         let batch = HistoryBatch::of_ledger(ledger);

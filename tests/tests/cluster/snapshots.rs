@@ -8,6 +8,8 @@ use serde_json::{Value, json};
 use tests::client::answer;
 use tests::{Cluster, Plan, eventually};
 
+use crate::job_secrets::key_file;
+
 /// Default number of jobs submitted while one node is away. `UNDERSTUDY_TEST_AWAY_JOBS` sets another.
 const AWAY_JOBS: usize = 3_000;
 /// Most concurrent requests.
@@ -142,6 +144,23 @@ async fn a_follower_away_for_many_jobs_comes_back_by_snapshot() {
         answer(request).await.ok().filter(|(status, _)| *status == StatusCode::CREATED)
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_node_finishes_its_snapshot() {
+    let key = key_file();
+    let plan = Plan::of(1).environment_of(1, "UNDERSTUDY_SECRETS_KEY_FILE", &key.path().to_string_lossy());
+    let cluster = Cluster::start(plan.flag("--snapshot-bytes=8192")).await;
+    // A secret makes a snapshot due, and gives the history nothing to write. During the first, that may still be busy with the start.
+    for _ in 0..2 {
+        let before = snapshot_index(&cluster, 1);
+        let secret = json!({"value": "x".repeat(16_000)});
+        let request = cluster.request(Method::PUT, 1, "/api/v1/secrets/DB").json(&secret);
+        let response = request.send().await.expect("an answer");
+        assert!(response.status().is_success(), "{response:?}");
+        eventually("a snapshot is finished", async || (snapshot_index(&cluster, 1) > before).then_some(()))
+            .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

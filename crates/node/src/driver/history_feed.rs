@@ -116,6 +116,11 @@ impl HistoryFeed {
         self.history.progress().borrow().durable
     }
 
+    /// Has [`Self::durable_upto`] reach the last queued entry, also if that had no results.
+    pub(crate) fn request_checkpoint(&self) {
+        self.history.request_checkpoint();
+    }
+
     /// Ends the run. Drops the backlog, which the log can restore.
     pub(crate) async fn close(&self) {
         self.sync_task.abort();
