@@ -10,6 +10,7 @@
 //! every affected job with the ledger, so a command without effect leaves no stale state.
 
 mod accounts;
+mod action;
 mod applied;
 mod assign;
 pub(crate) mod batch_health;
@@ -43,6 +44,7 @@ pub(crate) mod settings;
 mod slot_usage;
 mod stopping;
 mod summary;
+mod updates;
 pub(crate) mod voters;
 mod waiting_job;
 
@@ -53,11 +55,12 @@ use alloc::vec::Vec;
 use protocol::limits::{ENTRY_COMMANDS, LIVENESS_MS};
 use protocol::{
     AttemptRef, Boot, ClusterChange, ClusterSummary, Command, CommandBatch, IfUnsatisfiable, JobId, JobSpec,
-    Load, Mutant, NodeId, OwedCall, ToNode,
+    Mutant, NodeId, ToNode,
 };
 
 use crate::ledger::Ledger;
 use crate::limits::{REPEAT_MS, WAITING_PER_ENTRY};
+pub use action::Action;
 use batch_health::BatchHealth;
 use calendar::{CalendarClock, OwnClock};
 use calls::CallState;
@@ -78,67 +81,6 @@ use roster::{BusySlot, RosterNode};
 use settings::MasterSettings;
 use stopping::StoppingParents;
 use voters::VoterPlanner;
-
-/// An output of the leader, for its driver.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
-    /// Send a message to a node, in the latest session of that node.
-    Send {
-        /// The receiver.
-        to: NodeId,
-        /// The message.
-        body: ToNode,
-    },
-    /// Change the consensus configuration to exactly these nodes, in one joint change. Repeated every second until done.
-    Members {
-        /// All voters.
-        voters: Vec<NodeId>,
-        /// All learners.
-        learners: Vec<NodeId>,
-    },
-    /// Send a heartbeat of consensus to members outside its configuration.
-    Heartbeats {
-        /// The members.
-        to: Vec<NodeId>,
-    },
-    /// Transfer leadership.
-    Transfer {
-        /// The candidates. The one with the most complete log is chosen.
-        to: Vec<NodeId>,
-    },
-    /// A node's ledger digest differs from the leader's. Reported once.
-    Diverged {
-        /// The diverged node.
-        node: NodeId,
-        /// The checkpoint at which the digests differ.
-        index: u64,
-    },
-    /// A majority of the voters agrees on a digest that differs from this leader's. This node must stop.
-    LeaderDiverged {
-        /// The checkpoint at which the digests differ.
-        index: u64,
-    },
-    /// These members keep the level of the cluster from rising, because their program is older or they are silent.
-    /// Reported after each change.
-    Outdated {
-        /// The members, at least one.
-        nodes: Vec<NodeId>,
-    },
-    /// Call a webhook. [`Master::on_calls_settled`] reports what became of it.
-    Call(Arc<OwedCall>),
-    /// Resolve jobs with [`protocol::Request::Resolve`], until [`Ledger::resolvable`] finds none or this node stops leading.
-    Resolve {
-        /// A batch, or a job without one.
-        group: JobId,
-        /// The calendar time up to which jobs are due.
-        wall_ms: u64,
-    },
-    /// The loads that a placement decision compared. Reported at most once a second.
-    Loads {
-        /// Each candidate with its last reported load.
-        loads: Vec<(NodeId, Load)>,
-    },
-}
 
 /// State machine of the leader: accepts requests, schedules jobs and manages the membership.
 #[derive(Clone, Debug)]
@@ -179,6 +121,7 @@ pub struct Master {
     /// Attempts whose move to another node is in flight. They are not requeued meanwhile.
     pub(crate) adopting: BTreeMap<RequestOrigin, AttemptRef>,
     pub(crate) cancels: BTreeMap<JobId, Vec<RequestOrigin>>,
+    updates: updates::PendingUpdates,
     pub(crate) joins: BTreeMap<NodeId, (Applicant, Vec<RequestOrigin>)>,
     /// Open requests to drain a node (true) or to end its drain (false).
     pub(crate) drains: Vec<(RequestOrigin, NodeId, bool)>,
@@ -263,6 +206,7 @@ impl Master {
             log_transfer_until_ms: 0,
             adopting: BTreeMap::new(),
             cancels: BTreeMap::new(),
+            updates: updates::PendingUpdates::default(),
             joins: BTreeMap::new(),
             drains: Vec::new(),
             removals: Vec::new(),

@@ -133,8 +133,9 @@ struct AttachedWorker {
 #[derive(Clone, Copy, Debug, Default)]
 struct Deadlines {
     late_ms: Option<u64>,
-    /// The end of the job's own timeout, and its length.
-    timeout: Option<(u64, u64)>,
+    began_ms: u64,
+    /// The job's own timeout.
+    timeout_ms: Option<u64>,
     timed_out: bool,
     lost_ms: Option<u64>,
 }
@@ -247,9 +248,17 @@ impl AttachedWorkers {
         let (spec, now_ms) = (&dispatch.spec, self.now_ms);
         let id = self.classes.get_mut(&spec.class)?.free.pop_front()?;
         let late_ms = Some(now_ms.saturating_add(self.policy.answer_timeouts.of(&spec.class)));
-        let timeout = spec.timeout_ms.map(|ms| (now_ms.saturating_add(ms), ms));
-        self.occupy(id, dispatch.attempt)?.deadlines = Deadlines { late_ms, timeout, ..Deadlines::default() };
+        self.occupy(id, dispatch.attempt)?.deadlines =
+            Deadlines { late_ms, began_ms: now_ms, timeout_ms: spec.timeout_ms, ..Deadlines::default() };
         Some(id)
+    }
+
+    /// Changes the timeout of an attempt. Returns false if no worker has it, or the old one is over.
+    pub(crate) fn set_timeout(&mut self, attempt: AttemptRef, timeout_ms: Option<u64>) -> bool {
+        let worker = self.held.get(&attempt).and_then(|id| self.workers.get_mut(id));
+        let Some(worker) = worker.filter(|worker| !worker.deadlines.timed_out) else { return false };
+        worker.deadlines.timeout_ms = timeout_ms;
+        true
     }
 
     /// Gives an attempt to a free worker of the first pool that has one, or to the worker in whose queue it waits. Returns
@@ -302,7 +311,8 @@ impl AttachedWorkers {
             if deadlines.late_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
                 overdue.push((*id, Overdue::Late(attempt)));
             }
-            if let Some((_, timeout_ms)) = deadlines.timeout.take_if(|(at_ms, _)| *at_ms <= now_ms) {
+            let ran_ms = now_ms.saturating_sub(deadlines.began_ms);
+            if let Some(timeout_ms) = deadlines.timeout_ms.take_if(|timeout_ms| *timeout_ms <= ran_ms) {
                 deadlines.timed_out = true;
                 overdue.push((*id, Overdue::TimedOut(attempt, timeout_ms)));
             }

@@ -18,6 +18,7 @@ mod handover;
 mod lacks;
 mod results;
 mod terminated;
+mod time_limits;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
@@ -29,7 +30,7 @@ use protocol::placement_hints::PlacementHints;
 use protocol::recodex::CLASS;
 use protocol::{
     AttemptEnd, AttemptRef, Dispatch, ExpectedAttempts, LAB_HEADER, LedgerCheckpoint, Load, LossCause,
-    Mutant, Offer, Outcome, Progress, ToMaster, ToNode, WorkerReport,
+    Mutant, Offer, Outcome, Progress, TimeLimit, ToMaster, ToNode, WorkerReport,
 };
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +39,7 @@ use crate::waiting::WaitingAttempts;
 pub use handover::HandedAttempts;
 pub use lacks::MissingResources;
 use results::{KeptSlot, UnsettledResult};
+use time_limits::ChangedLimits;
 
 /// An attempt of this size is reported with the next tick, which makes room in the leader's window for further ones.
 const PROMPT_REPORT_BYTES: u64 = 16 * LARGE_BYTES as u64;
@@ -51,6 +53,8 @@ pub enum Action {
     Run(Dispatch),
     /// Stop an attempt. The runner still has to report its end.
     Kill(AttemptRef),
+    /// Give a running attempt this time limit.
+    TimeLimit(AttemptRef, TimeLimit),
     /// An action that concerns an attached worker.
     Attached(WorkerId, AttachedAction),
 }
@@ -113,6 +117,7 @@ pub struct Worker {
     held: BTreeMap<AttemptRef, HeldAttempt>,
     waiting: WaitingAttempts,
     attached: AttachedWorkers,
+    limits: ChangedLimits,
     /// Attempts of ReCodEx workers that the ledger does not assign to this node yet. Their results are held back.
     adopting: BTreeSet<AttemptRef>,
     /// Attempts that the leader must assign again.
@@ -150,6 +155,7 @@ impl Worker {
         self.has_leader = has_leader;
         self.last_report = 0;
         self.echo = 0;
+        self.limits.number = 0;
         self.returned.values_mut().for_each(|returned| returned.report_before = 0);
         if Mutant::EndsWithLead.is(self.mutant) {
             self.outputs.extend(self.held.keys().map(|attempt| Action::Kill(*attempt)));
@@ -170,6 +176,7 @@ impl Worker {
             ToNode::Settled { attempt, .. } => self.on_settled(attempt),
             ToNode::Pending { results, .. } => self.on_pending(&results),
             ToNode::Recall { attempts } => self.on_recall(&attempts),
+            ToNode::TimeLimits { number, limits } => self.on_time_limits(number, limits),
             ToNode::Forwarded { .. } | ToNode::Diverged { .. } | ToNode::Transferring | ToNode::OldDisk => {}
         }
     }
@@ -330,6 +337,7 @@ impl Worker {
         if runs {
             self.held.insert(dispatch.attempt, HeldAttempt::Running);
             self.outputs.push(Action::Run(dispatch.clone()));
+            self.repeat_time_limit(dispatch.attempt);
         }
         runs
     }

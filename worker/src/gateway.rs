@@ -311,6 +311,7 @@ pub fn request_bytes(request: &Request) -> usize {
         Request::SubmitBatch(round) => usize::try_from(round.weight_bytes()).unwrap_or(usize::MAX),
         Request::Schedule(order) => usize::try_from(order.weight_bytes()).unwrap_or(usize::MAX),
         Request::Resolve(jobs) => jobs.iter().map(|(_, resolution)| resolution.weight_bytes()).sum(),
+        Request::Update { settings, .. } => protocol::update::weight_bytes(settings),
         Request::Secret(_) => protocol::secret::VALUE_BYTES,
         Request::Cancel { .. }
         | Request::CancelBatch { .. }

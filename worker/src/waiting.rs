@@ -2,9 +2,10 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use protocol::{AttemptRef, Dispatch};
+use protocol::{AttemptRef, Dispatch, TimeLimit};
 
 /// The waiting attempts. Their number is limited because the leader prefetches only a limited number.
 #[derive(Clone, Debug, Default)]
@@ -29,6 +30,14 @@ impl WaitingAttempts {
 
     pub(crate) fn contains(&self, attempt: AttemptRef) -> bool {
         self.numbers.contains_key(&attempt)
+    }
+
+    /// Gives an attempt this limit. Returns false if it does not wait here.
+    pub(crate) fn set_limit(&mut self, attempt: AttemptRef, limit: TimeLimit) -> bool {
+        let found = self.numbers.get(&attempt).and_then(|number| self.dispatches.get_mut(number));
+        let Some(dispatch) = found else { return false };
+        limit.apply_to(Arc::make_mut(&mut dispatch.spec));
+        true
     }
 
     /// All attempts, the next one first.

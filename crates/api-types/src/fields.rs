@@ -330,6 +330,13 @@ objects! {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ChangedFields(pub serde_json::Map<String, Value>);
 
+/// New values of an open job, as a JSON merge patch (RFC 7396): objects are merged, and null removes a field or a member. A running job
+/// takes `timeout` and `limits`. One that waits also takes `priority`, `cpu`, `memory`, `resources`, `nodes`, `exclude_nodes`,
+/// `requires` and `labels`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct UpdatedFields(pub serde_json::Map<String, Value>);
+
 /// A number, or a text that has one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

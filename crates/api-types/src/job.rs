@@ -39,6 +39,17 @@ objects! {
         pub priority: u8,
         pub labels: BTreeMap<String, String>,
         pub requires: BTreeMap<String, String>,
+        /// The time limit of an attempt, such as `2h`.
+        #[serde(skip_serializing_if = "is_default")]
+        pub timeout: Option<String>,
+        /// Reserved cores. Nodes before 0.8.0 send neither this nor `timeout`, `memory` and `limits`.
+        #[serde(skip_serializing_if = "is_default")]
+        pub cpu: Option<Number>,
+        /// Reserved bytes.
+        #[serde(skip_serializing_if = "is_default")]
+        pub memory: Option<u64>,
+        #[serde(skip_serializing_if = "is_default")]
+        pub limits: Option<crate::SharedLimits>,
         #[serde(skip_serializing_if = "is_default")]
         pub resources: BTreeMap<String, Number>,
         /// On its node; while it waits, the most on any node. Not in lists.
@@ -390,6 +401,20 @@ impl Job {
     #[must_use]
     pub fn has_succeeded(&self) -> bool {
         self.state == "succeeded"
+    }
+
+    /// The time limit in milliseconds.
+    #[must_use]
+    pub fn timeout_ms(&self) -> Option<u64> {
+        text::parse_ms(self.timeout.as_ref()?).ok()
+    }
+
+    /// What a running job has left of its time limit at this time. It has more if its inputs took long to arrive.
+    #[must_use]
+    pub fn time_left_ms(&self, now_ms: u64) -> Option<u64> {
+        let attempt = self.attempts.last().filter(|_| self.state == "running")?;
+        let ran_ms = now_ms.saturating_sub(text::parse_time(&attempt.started_at)?);
+        Some(self.timeout_ms()?.saturating_sub(ran_ms))
     }
 
     /// The recorded output. Empty if there is none.

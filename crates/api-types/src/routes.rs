@@ -139,6 +139,10 @@ operations! {
     /// call again with `after`.
     SetPriorities: POST "/api/v1/jobs/priority" "Change the priority of the waiting jobs that match a filter"
         [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] PriorityFields => 200: ChangedJobs;
+    /// Needs at least one filter. Acts on the newest matching jobs for about 8 s; while `next` is not null,
+    /// call again with `after`. The warning `update-skipped` counts the jobs that cannot have the changes.
+    UpdateJobs: POST "/api/v1/jobs/update" "Change the open jobs that match a filter"
+        [STATE, CLASS, BATCH, LABEL, SUBMITTER, USER, TEXT, PRINTED, REASON, CAUSE, RETRIED, ENDED_FROM, AS_OF, ID, NUMBER, ON_NODE, HELD, FIND, UNCHANGED, FROM, TO, BULK_LIMIT, AFTER] UpdatedFields => 200: ChangedJobs;
     GetJob: GET "/api/v1/jobs/{id}" "Read a job, or wait for its end"
         [STALE, WAIT] => 200: Job, or [Forgotten];
     /// The recorded output, or what the job has printed so far. The output of an attempt that did not decide
@@ -182,6 +186,10 @@ operations! {
         [] => 200: Job, or [Ended, Forgotten];
     SetPriority: POST "/api/v1/jobs/{id}/priority" "Change the priority of a waiting job"
         [] PriorityFields => 200: Job, or [Ended, Running, Forgotten];
+    /// The job gets all changes or none. For a new `timeout` of a running job, the answer waits up to 5 s for the job's node.
+    /// If it has the warning `limit-not-confirmed`, the attempt may still end at its old limit.
+    UpdateJob: POST "/api/v1/jobs/{id}/update" "Change when and where an open job runs"
+        [] UpdatedFields => 200: Job, or [Ended, Running, Forgotten];
     /// For the job's owner and admins. Repeating it with the same `key` opens no second channel.
     OpenChannel: POST "/api/v1/jobs/{id}/channels" "Open a channel for a shell, a command or a port in a running job"
         [] ChannelFields => 200: Channel, or [Ended, NotRunning, Forgotten];

@@ -19,7 +19,7 @@ use crate::http::call::Call;
 use crate::http::forwarding::{self, Need, Place};
 use crate::http::owners;
 use crate::http::response::Reply;
-use crate::jobs::{adjust, bulk, enter, job, retry, summary, usage};
+use crate::jobs::{adjust, bulk, enter, job, retry, summary, time_limits, update, usage};
 use crate::people::{self, admission, invitations};
 use crate::submit::{batch, webhooks};
 use crate::{alerts, backup, batches, disk, events, files, jobs, logs, messages, schedules, submit};
@@ -46,6 +46,8 @@ fn handler(operation: Operation) -> Option<Handler> {
         HoldJob | ReleaseJob | SetPriority | RequeueJob => {
             |context, call, body| adjust::one(context, call, body).boxed()
         }
+        UpdateJobs => |context, call, body| update::all(context, call, body).boxed(),
+        UpdateJob => |context, call, body| update::one(context, call, body).boxed(),
         GetJob => |context, call, _| job::get(context, call).boxed(),
         GetOutput => |context, call, _| job::output(context, call).boxed(),
         GetStreams => |context, call, _| job::streams::get(context, call).boxed(),
@@ -203,6 +205,7 @@ pub(super) fn router(context: ApiContext) -> Router {
         .route(schedules::runnable::PATH, get(schedules::runnable::get))
         .route(survey::PATH, get(schedules::runnable::workdir))
         .route(usage::PATH, get(usage::get))
+        .route(time_limits::PATH, get(time_limits::get))
         .route("/api/{*rest}", any(unknown))
         .method_not_allowed_fallback(wrong_method)
         .with_state(context)

@@ -15,7 +15,7 @@ use crate::commands::change::{Change, ChangeFlags, PriorityFlags};
 use crate::commands::cluster::{alert, disk, drain, logs, nodes, restart, say, status, top, usage, verify};
 pub use crate::commands::jobs::output::values_hint;
 use crate::commands::jobs::{
-    batch, enter, exec, job, output, port_forward, retry, run, shell, submit, wait, webhook,
+    batch, enter, exec, job, output, port_forward, retry, run, shell, submit, update, wait, webhook,
 };
 use crate::commands::people::{accounts, invite, secret};
 use crate::requests::client::{Client, ClientFlags, block_on};
@@ -48,6 +48,8 @@ pub enum ClientCommand {
     Cancel(ChangeFlags),
     /// Repeat failed or cancelled jobs as new jobs, also with changes
     Retry(Box<retry::RetryCommand>),
+    /// Change the time limit of jobs, or what waiting jobs need
+    Update(Box<update::UpdateCommand>),
     /// Keep waiting jobs from starting
     Hold(ChangeFlags),
     /// Let held jobs start
@@ -203,6 +205,7 @@ async fn run_with(client: &Client, command: ClientCommand, servers: Vec<String>)
         ClientCommand::Wait(flags) => wait::run(client, flags).await,
         ClientCommand::Cancel(jobs) => Change::cancel().run(client, jobs).await,
         ClientCommand::Retry(flags) => retry::run(client, *flags).await,
+        ClientCommand::Update(flags) => update::run(client, *flags).await,
         ClientCommand::Requeue(jobs) => Change::requeue().run(client, jobs).await,
         ClientCommand::Hold(jobs) => Change::hold().run(client, jobs).await,
         ClientCommand::Release(jobs) => Change::release().run(client, jobs).await,

@@ -15,6 +15,7 @@ mod resource_units;
 pub(crate) mod secrets;
 #[cfg(test)]
 mod tests;
+mod time_limits;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

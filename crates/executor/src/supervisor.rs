@@ -49,7 +49,7 @@ use self::watch::WatchedProgram;
 use crate::os::attempt_cgroup::AttemptCgroup;
 use crate::os::shortage::lacking;
 use crate::plan::control::{AttemptReport, ExitReport, MemoryKill, NOT_LAUNCHED};
-use crate::plan::{Limits, Variables};
+use crate::plan::{Limits, PayloadKind, Variables};
 use crate::supervisor::docker::job::JobFile;
 
 /// Longest start request after which a supervisor is used again. Memory of the supervisor counts for the programs it starts, and a
@@ -153,6 +153,7 @@ impl Supervisor {
                 return AttemptReport { exit, is_folder_clean, is_reusable: is_small, killed: None };
             }
         };
+        let is_sbatch = start.plan.kind == PayloadKind::Sbatch;
         // The pipes stay open until the report, so that the node wakes up once for their ends and for that.
         drop(start.plan);
         let measured_bytes = if cgroup.is_some() { 0 } else { limit_bytes };
@@ -164,6 +165,7 @@ impl Supervisor {
         program.script_memory = script_memory;
         program.cgroup_peak = peak;
         program.kill_after = kill_after;
+        program.limit_file = is_sbatch.then(|| self.folder.work().join(protocol::sbatch::TIME_LIMIT_FILE));
         let has_ended = program.watch().is_ok();
         program.note_usage();
         let signal_wait = is_ephemeral.then(|| program.signal_wait());

@@ -350,6 +350,7 @@ fn awaited_commands(entry: &CommandBatch) -> usize {
                 | Command::CancelBatch { .. }
                 | Command::Cancel { .. }
                 | Command::Adjust { .. }
+                | Command::Update { .. }
                 | Command::Finish { .. }
                 | Command::FinishByRule { .. }
                 | Command::FinishFinal { .. }

@@ -244,6 +244,8 @@ pub enum Output {
     Run(Dispatch),
     /// End an attempt. [`Input::Ended`] reports its end.
     Kill(AttemptRef),
+    /// Give a running attempt this time limit.
+    TimeLimit(AttemptRef, protocol::TimeLimit),
     /// An action that concerns a worker that is attached to this node.
     Attached(WorkerId, AttachedAction),
     /// The answer to a user's request.

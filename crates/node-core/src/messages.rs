@@ -183,9 +183,10 @@ impl NodeCore {
                 self.gateway.on_pending(requests);
                 self.worker.on_message(envelope.body);
             }
-            body @ (ToNode::Dispatch(_) | ToNode::Settled { .. } | ToNode::Recall { .. }) => {
-                self.worker.on_message(body)
-            }
+            body @ (ToNode::Dispatch(_)
+            | ToNode::Settled { .. }
+            | ToNode::Recall { .. }
+            | ToNode::TimeLimits { .. }) => self.worker.on_message(body),
         }
     }
 }

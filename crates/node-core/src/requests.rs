@@ -110,6 +110,9 @@ impl NodeCore {
                 WorkerAction::Send(body) => self.send_to_leader(body),
                 WorkerAction::Run(dispatch) => self.outputs.push(Output::Run(dispatch)),
                 WorkerAction::Kill(attempt) => self.outputs.push(Output::Kill(attempt)),
+                WorkerAction::TimeLimit(attempt, limit) => {
+                    self.outputs.push(Output::TimeLimit(attempt, limit))
+                }
                 WorkerAction::Attached(worker, action) => self.output_attached(worker, action),
             }
         }

@@ -183,6 +183,11 @@ impl NodeClient {
             .ok_or_else(|| self.no_view())
     }
 
+    /// The changed time limits that hold for the attempts of this node. Empty if it does not answer.
+    pub async fn time_limits(&self) -> Vec<(protocol::AttemptRef, protocol::TimeLimit)> {
+        self.ask(VIEW_PATIENCE, |reply| NodeRequest::TimeLimits { reply }).await.unwrap_or_default()
+    }
+
     /// Sends a request to the event loop. `None` if it is not answered within `patience`.
     async fn ask<T>(
         &self,
@@ -403,7 +408,10 @@ impl NodeClient {
 /// The job that a request creates or changes, for error answers. For a batch, its first job.
 fn job_of(request: &Request) -> Option<JobId> {
     match request {
-        Request::Submit { job, .. } | Request::Cancel { job } | Request::Adjust { job, .. } => Some(*job),
+        Request::Submit { job, .. }
+        | Request::Cancel { job }
+        | Request::Adjust { job, .. }
+        | Request::Update { job, .. } => Some(*job),
         Request::SubmitAll(batch) => Some(batch.first),
         Request::SubmitBatch(round) => Some(round.jobs.first),
         Request::CancelBatch { batch } => Some(*batch),

@@ -222,6 +222,7 @@ impl FakeNode {
                 };
                 let _ = reply.send(RequestReply { outcome: RequestOutcome::Answer(answer), snapshot });
             }
+            (NodeRequest::TimeLimits { reply }, _) => drop(reply.send(Vec::new())),
             (NodeRequest::Ended { job, reply }, _) => self.state.lock().unwrap().send_end(job, reply),
         }
     }
@@ -257,52 +258,42 @@ impl FakeNode {
             | Request::Adopt { .. }
             | Request::Recodex(_) => Answer::Done,
             Request::People(change) => {
-                let number = self.next_number();
-                let origin = ForwardId { gateway: ME, boot: Boot(1), number, floor: number };
-                decided(self.apply(vec![Command::People { change, origin }]))
+                decided(self.apply(vec![Command::People { change, origin: self.next_origin() }]))
             }
             Request::Secret(change) => {
-                let number = self.next_number();
-                let origin = ForwardId { gateway: ME, boot: Boot(1), number, floor: number };
-                decided(self.apply(vec![Command::Secret { change, origin }]))
+                decided(self.apply(vec![Command::Secret { change, origin: self.next_origin() }]))
             }
             Request::Resolve(jobs) => {
-                let number = self.next_number();
-                let origin = ForwardId { gateway: ME, boot: Boot(1), number, floor: number };
-                decided(self.apply(vec![Command::Resolve { jobs, origin }]))
+                decided(self.apply(vec![Command::Resolve { jobs, origin: self.next_origin() }]))
             }
             Request::Schedule(order) => {
-                let number = self.next_number();
-                let origin = ForwardId { gateway: ME, boot: Boot(1), number, floor: number };
-                decided(self.apply(vec![Command::Schedule { order, origin }]))
+                decided(self.apply(vec![Command::Schedule { order, origin: self.next_origin() }]))
             }
-            Request::SubmitBatch(round) => {
-                let number = self.next_number();
-                let origin = ForwardId { gateway: ME, boot: Boot(1), number, floor: number };
-                decided(self.apply(vec![Command::SubmitBatch { round: Arc::new(round), origin }]))
-            }
+            Request::SubmitBatch(round) => decided(
+                self.apply(vec![Command::SubmitBatch { round: Arc::new(round), origin: self.next_origin() }]),
+            ),
             Request::CancelBatch { batch } => {
-                let number = self.next_number();
-                let origin = ForwardId { gateway: ME, boot: Boot(1), number, floor: number };
-                decided(self.apply(vec![Command::CancelBatch { batch, origin }]))
+                decided(self.apply(vec![Command::CancelBatch { batch, origin: self.next_origin() }]))
             }
+            Request::Update { job, settings, is_admin } => decided(self.apply(vec![Command::Update {
+                job,
+                settings,
+                is_admin,
+                origin: self.next_origin(),
+            }])),
             Request::Adjust { job, adjustment } => {
-                let number = self.next_number();
-                let origin = ForwardId { gateway: ME, boot: Boot(1), number, floor: number };
-                decided(self.apply(vec![Command::Adjust { job, adjustment, origin }]))
+                decided(self.apply(vec![Command::Adjust { job, adjustment, origin: self.next_origin() }]))
             }
-            Request::SubmitAll(batch) => {
-                let number = self.next_number();
-                let origin = ForwardId { gateway: ME, boot: Boot(1), number, floor: number };
-                decided(self.apply(vec![Command::SubmitAll { batch: Arc::new(batch), origin }]))
-            }
+            Request::SubmitAll(batch) => decided(
+                self.apply(vec![Command::SubmitAll { batch: Arc::new(batch), origin: self.next_origin() }]),
+            ),
         }
     }
 
-    fn next_number(&self) -> u64 {
+    fn next_origin(&self) -> ForwardId {
         let mut state = self.state.lock().unwrap();
         state.number += 1;
-        state.number
+        ForwardId { gateway: ME, boot: Boot(1), number: state.number, floor: state.number }
     }
 }
 

@@ -316,6 +316,7 @@ impl Driver {
                     self.executor.run(&credential::added_to(dispatch, &self.settings));
                 }
                 Output::Kill(attempt) => self.executor.kill(attempt),
+                Output::TimeLimit(attempt, limit) => self.executor.set_time_limit(attempt, limit),
                 Output::Attached(worker, action) => self.execute_attached(worker, action),
                 Output::Reply { request_id: id, outcome } => match id {
                     ..LAB_REQUESTS => {

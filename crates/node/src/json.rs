@@ -156,6 +156,14 @@ pub(crate) fn job_named(
         priority: spec.priority,
         labels: spec.labels.clone(),
         requires: spec.requires.clone(),
+        timeout: spec.timeout_ms.map(text::exact_duration),
+        cpu: Some(amount(spec.cpu_milli.into())),
+        memory: Some(spec.memory_bytes),
+        limits: spec.extensions.limits.as_ref().map(|limits| api::SharedLimits {
+            key: limits.key.clone(),
+            concurrency: limits.concurrency,
+            rate: limits.rate_text(),
+        }),
         resources: amounts(&spec.extensions.resources),
         resources_free: BTreeMap::new(),
         submitter: spec.submitter.clone(),
@@ -339,14 +347,15 @@ fn files(outcome: &Outcome) -> Vec<ResultFile> {
 }
 
 /// Converts thousandths to numbers that people read.
-#[expect(clippy::float_arithmetic, reason = "only shown")]
 pub fn amounts(thousandths: &BTreeMap<String, u64>) -> BTreeMap<String, Number> {
+    thousandths.iter().map(|(name, milli)| (name.clone(), amount(*milli))).collect()
+}
+
+#[expect(clippy::float_arithmetic, reason = "only shown")]
+fn amount(milli: u64) -> Number {
     // A whole number is shown without decimals.
-    let part = |milli: u64| Number::from_f64(milli as f64 / 1_000.0).filter(|_| !milli.is_multiple_of(1_000));
-    thousandths
-        .iter()
-        .map(|(name, milli)| (name.clone(), part(*milli).unwrap_or((milli / 1_000).into())))
-        .collect()
+    let part = Number::from_f64(milli as f64 / 1_000.0).filter(|_| !milli.is_multiple_of(1_000));
+    part.unwrap_or((milli / 1_000).into())
 }
 
 /// The name of a node, or its id if the ledger does not hold the node (any more).

@@ -42,6 +42,11 @@ pub enum NodeRequest {
         /// Channel for the digest.
         reply: oneshot::Sender<LedgerDigest>,
     },
+    /// Reads the changed time limits that hold for the attempts of this node.
+    TimeLimits {
+        /// Channel for the attempts with their limits.
+        reply: oneshot::Sender<Vec<(protocol::AttemptRef, protocol::TimeLimit)>>,
+    },
     /// Makes a snapshot now, and deletes the files of the log that are not needed then.
     Shrink {
         /// Told when that is done. Dropped without a reply when the snapshot fails or the node stops.

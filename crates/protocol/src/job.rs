@@ -56,7 +56,8 @@ pub const BUILT_IN_CLASSES: [&str; 4] = ["echo", "sleep", "burn", "hash"];
 pub const EXEC_SCRIPT: &str = "exec \"$@\"\n";
 
 /// The specification of a job, checked against the limits and with all defaults filled in. After the job is accepted, only the
-/// ends of its parents and [its inputs from them](crate::inputs) are added, and it can be [adjusted](crate::adjustment) while it waits.
+/// ends of its parents and [its inputs from them](crate::inputs) are added, and it can be [adjusted](crate::adjustment) or
+/// [updated](crate::update) until it ends.
 /// (During decoding, the payload borrows from the input.)
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSpec<Payload = Bytes> {

@@ -32,6 +32,7 @@ pub mod packages;
 pub mod prefer;
 pub mod runs;
 pub mod submit;
+pub mod update;
 pub mod warning;
 pub mod why;
 pub mod workdir_id;
@@ -47,14 +48,14 @@ pub use cluster::{
     absence, command, fact, flow, hung_folders, leader_headers, level, member, message, node_names,
     numbering, people, placement_hints, quota, replica, request, secret, shared_settings,
 };
-pub use command::{Command, CommandBatch, Fire, ForwardId, LossCause};
+pub use command::{Command, CommandBatch, Fire, ForwardId};
 pub use fact::{Fact, FactKind};
 pub use file_metadata::FileMetadata;
 pub use ids::{AttemptRef, Boot, ClusterId, JobId, NodeId, Revision};
 pub use inputs::Resolution;
 pub use job::cache_rule::{CacheKey, CacheRule, EarlierResult};
 pub use job::outcome::{Outcome, StderrRun};
-pub use job::states::{AttemptEnd, AttemptState, BatchCounts, FailureReason, JobState};
+pub use job::states::{AttemptEnd, AttemptState, BatchCounts, FailureReason, JobState, LossCause};
 pub use job::{Attempt, BUILT_IN_CLASSES, EXEC_SCRIPT, EndRecord, IfUnsatisfiable, Job, JobSpec};
 pub use job::{
     adjustment, attempt_details, batch, cache, file_metadata, job_extensions, lasting_failure, parents,
@@ -85,5 +86,6 @@ pub use schedule::{
 };
 pub use start_time::StartTime;
 pub use stored_file::{FileKind, FileSum, StoredFile};
+pub use update::{JobSetting, TimeLimit, sbatch};
 pub use warning::{Warning, WarningCode};
 pub use webhook::{BatchEnd, CallLoss, CallSubject, OwedCall, Webhook};

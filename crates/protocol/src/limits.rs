@@ -20,6 +20,8 @@ pub const STDERR_RUNS: usize = 512;
 pub const DEFAULT_PRIORITY: u8 = 4;
 /// Maximum total size of `requires`, `labels`, `env` and `args` of a job.
 pub const HEADERS_BYTES: usize = 16 << 10;
+/// Most bytes of the changes in one update of a job, with an overhead for each.
+pub const UPDATE_BYTES: usize = 128 << 10;
 /// Maximum total size of the patterns in `exclude`, with one byte more for each.
 pub const EXCLUDE_BYTES: usize = 16 << 10;
 /// Names and values of `private_env` together.

@@ -83,6 +83,8 @@ mutants! {
     RepeatsItem,
     /// An assignment that was proposed before a hold takes effect after it.
     AssignsHeld,
+    /// A leader plans an attempt of a job whose update is in flight.
+    PlansDuringUpdate,
     /// A leader raises the level of the cluster before all nodes are updated.
     LevelTooEarly,
     /// A leader records a call to a webhook as delivered before it is made.

@@ -41,6 +41,7 @@ pub use batch::common::spread_common;
 pub use batch::final_job::{check_batch_name, parse_final};
 pub use batch::parse_batch;
 pub use changes::JobChanges;
+pub use changes::update::parse_update;
 pub use client_fields::{
     CLIENT_FIELDS, ClientFields, EXCLUDE_FIELD, PACKAGES_VARIABLE, fits_exclude, remove_client_fields,
 };

@@ -60,6 +60,10 @@ codes! {
     SameOutput "same-output",
     /// A requeued job has no folder in which a checkpoint would stay.
     RequeueLosesFiles "requeue-loses-files",
+    /// The node of a running job has not confirmed its new time limit.
+    LimitNotConfirmed "limit-not-confirmed",
+    /// An update by filter leaves out jobs that cannot have the changes.
+    UpdateSkipped "update-skipped",
     /// A job of a schedule is made by hand while the previous one is open.
     ScheduleOverlap "schedule-overlap",
     /// A schedule skips its times, because its previous job does not end.

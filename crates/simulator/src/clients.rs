@@ -102,6 +102,14 @@ impl Clients {
         self.open.remove(&request_id);
     }
 
+    /// The jobs whose submission has no answer yet, the newest first.
+    pub(crate) fn open_submissions(&self) -> impl Iterator<Item = JobId> + '_ {
+        self.open.values().rev().filter_map(|(op, ..)| match op {
+            ClientOperation::Submitted(job, _) => Some(*job),
+            _ => None,
+        })
+    }
+
     /// Number of open client requests, including submissions with an uncertain outcome.
     pub(crate) fn waiting(&self) -> usize {
         let users = self.open.values().filter(|(op, ..)| !matches!(op, ClientOperation::Join { .. }));
@@ -162,6 +170,7 @@ impl World<'_> {
             self.submit_pipeline();
         }
         self.adjust_jobs();
+        self.update_jobs();
     }
 
     /// Creates an evaluation for ReCodEx workers, sometimes the same one as before.
@@ -233,7 +242,8 @@ impl World<'_> {
                 self.config.add_lost_after(&mut spec, wanted.program.number);
                 let evaluation = spec.extensions.recodex.as_ref().map(|recodex| recodex.id.clone());
                 let (key, payload, misuse) = (wanted.key.clone(), spec.payload.clone(), wanted.misuse);
-                let client_request = ClientRequest { key, payload, misuse, evaluation };
+                let client_request =
+                    ClientRequest { key, payload, misuse, evaluation, is_lab: wanted.is_lab };
                 self.checker.requests.insert(job, client_request);
                 let request =
                     Request::Submit { job, spec: Arc::new(spec), key: wanted.key.clone(), fingerprint };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use protocol::limits::REPORT_MS;
-use protocol::{AttemptRef, FailureReason, JobSpec, Outcome, submit};
+use protocol::{AttemptRef, FailureReason, JobSpec, Outcome, TimeLimit, submit};
 
 use crate::limits::{FIRST_JOB_WITH_LARGE_OUTPUT, LARGE_JOB_BYTES, MS, PREFETCH_WAIT_US, SPEED_WINDOWS_US};
 use crate::node::{CLASS, RESOURCE, RESOURCE_EVERY, RESOURCE_MILLI};
@@ -70,13 +70,25 @@ pub(crate) struct SimExecutor {
 struct SimAttempt {
     program: SimProgram,
     killed: bool,
+    /// It is only noted: no simulated program runs so long.
+    limit: TimeLimit,
 }
 
 impl SimExecutor {
     /// Starts an attempt and returns how long it runs.
-    pub(crate) fn start(&mut self, attempt: AttemptRef, program: SimProgram) -> u64 {
-        self.running.insert(attempt, SimAttempt { program, killed: false });
+    pub(crate) fn start(&mut self, attempt: AttemptRef, program: SimProgram, limit: TimeLimit) -> u64 {
+        self.running.insert(attempt, SimAttempt { program, killed: false, limit });
         program.run_ms * MS
+    }
+
+    pub(crate) fn set_limit(&mut self, attempt: AttemptRef, limit: TimeLimit) {
+        if let Some(running) = self.running.get_mut(&attempt) {
+            running.limit = limit;
+        }
+    }
+
+    pub(crate) fn time_limits(&self) -> impl Iterator<Item = (AttemptRef, TimeLimit)> + '_ {
+        self.running.iter().map(|(attempt, running)| (*attempt, running.limit))
     }
 
     /// Records that an attempt ended now.

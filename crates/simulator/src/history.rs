@@ -29,7 +29,7 @@ pub(crate) struct JobHistory {
     /// Whether the job may have at most one attempt.
     is_once: bool,
     /// The limits that jobs of one key share.
-    share: Option<KeyLimits>,
+    pub(crate) share: Option<KeyLimits>,
     /// Earliest and latest time to start, in milliseconds since 1970.
     start_ms: Option<u64>,
     expires_ms: Option<u64>,
@@ -50,6 +50,8 @@ pub(crate) struct AssignedAttempt {
     pub(crate) at_us: u64,
     /// Whether the worker returned the attempt before it began.
     pub(crate) given_back: bool,
+    /// Whether its job needed the resource at the assignment.
+    pub(crate) has_resource: bool,
 }
 
 impl JobHistory {
@@ -118,6 +120,10 @@ impl InvariantChecker {
                 self.resolved_in_step(after).and_then(|()| self.answered(*by, after))
             }
             FactKind::Adjusted { adjustment, .. } => self.adjusted(id, *adjustment),
+            FactKind::Updated { .. } => {
+                self.updated(now_us, after);
+                Ok(())
+            }
             FactKind::Released { .. } => {
                 self.released_in_batch(id);
                 self.resolved_in_step(after)?;
@@ -142,8 +148,11 @@ impl InvariantChecker {
                 must(false, "told_once", || format!("a call is given up: {:?}", fact.kind))
             }
             FactKind::BatchEnded { .. } => self.batch_ended(&fact.kind),
-            FactKind::Joined { .. }
-            | FactKind::Opened
+            FactKind::Joined { node, name } => {
+                self.updates.names.insert(*node, name.clone());
+                Ok(())
+            }
+            FactKind::Opened
             | FactKind::Recovered { .. }
             | FactKind::Frozen { .. }
             | FactKind::CallDropped { .. }
@@ -222,6 +231,7 @@ impl InvariantChecker {
         })?;
         self.parents_have_ended(attempt.job)?;
         self.is_not_held(attempt.job)?;
+        self.is_placed_as_updated(attempt, node, after)?;
         let Some(known) = self.jobs.get_mut(&attempt.job) else { return Ok(()) };
         let free = known.state == JobState::Queued && known.attempts.len() + 1 == attempt.attempt as usize;
         must(free, "no_run_while_held", || format!("{attempt:?} is given to {node:?} while {known:?}"))?;
@@ -229,7 +239,8 @@ impl InvariantChecker {
             format!("{attempt:?} is given to {node:?} after {:?}", known.attempts)
         })?;
         Self::time_has_come(now_us, attempt.job, known.start_ms)?;
-        known.attempts.push(AssignedAttempt { node, boot, at_us: now_us, given_back: false });
+        let has_resource = !after.spec.extensions.resources.is_empty();
+        known.attempts.push(AssignedAttempt { node, boot, at_us: now_us, given_back: false, has_resource });
         known.state = JobState::Running;
         self.shares_hold(attempt.job)
     }
@@ -240,7 +251,10 @@ impl InvariantChecker {
         let Some(most) = share.concurrency else { return Ok(()) };
         let jobs = self.running_by_key.entry(share.key.clone()).or_default();
         jobs.insert(job);
-        jobs.retain(|id| self.jobs.get(id).is_some_and(|known| known.state == JobState::Running));
+        let has_key = |known: &JobHistory| known.share.as_ref().is_some_and(|own| own.key == share.key);
+        jobs.retain(|id| {
+            self.jobs.get(id).is_some_and(|known| known.state == JobState::Running && has_key(known))
+        });
         must(jobs.len() <= most as usize, "shares_hold", || {
             format!("{job} begins as one of {} of the key {}, allowed are {most}", jobs.len(), share.key)
         })
@@ -334,7 +348,7 @@ impl InvariantChecker {
         self.starts.insert(attempt, (node, boot));
         let attempts = self.jobs.get_mut(&attempt.job).map(|known| &mut known.attempts);
         if let Some(assigned) = attempts.and_then(|all| all.get_mut(attempt.attempt as usize - 1)) {
-            *assigned = AssignedAttempt { node, boot, at_us: now_us, given_back: false };
+            *assigned = AssignedAttempt { node, boot, at_us: now_us, given_back: false, ..*assigned };
         }
         self.set_state(attempt.job, state, after)
     }

@@ -46,6 +46,8 @@ pub(crate) struct ClientRequest {
     pub(crate) misuse: bool,
     /// Id of the evaluation, given by a front end.
     pub(crate) evaluation: Option<String>,
+    /// Whether only attached workers can run the job.
+    pub(crate) is_lab: bool,
 }
 
 /// The state of all checks.
@@ -93,6 +95,7 @@ pub(crate) struct InvariantChecker {
     pub(crate) steps: crate::pipelines::StepHistory,
     pub(crate) replicas: crate::replicas::ReplicaHistory,
     pub(crate) handovers: crate::handovers::HandoverHistory,
+    pub(crate) updates: crate::updates::UpdateHistory,
     pub(crate) batches: BTreeMap<JobId, BatchHistory>,
     /// Jobs that were held, and not released since.
     pub(crate) held: BTreeSet<JobId>,

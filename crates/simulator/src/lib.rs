@@ -56,6 +56,7 @@ mod slow_links;
 mod snapshots;
 mod stored_files;
 mod timed_faults;
+mod updates;
 mod webhooks;
 mod world;
 
@@ -160,7 +161,7 @@ pub struct Violation {
 }
 
 /// All invariants, by the names that code, tests and documents use.
-pub const INVARIANTS: [&str; 40] = [
+pub const INVARIANTS: [&str; 42] = [
     "acked_survives",
     "ack_names_its_job",
     "one_result",
@@ -181,6 +182,8 @@ pub const INVARIANTS: [&str; 40] = [
     "not_too_early",
     "after_parents",
     "held_never_starts",
+    "placed_as_updated",
+    "limit_arrives",
     "nobody_forgotten",
     "fires_once",
     "batch_counts",

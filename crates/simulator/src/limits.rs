@@ -126,6 +126,18 @@ pub(crate) fn has_failing_node(seed: u64) -> bool {
 pub const FIRST_SEED_WITH_HANDOVERS: u64 = 500_000;
 /// From this seed on, clients also hold and release jobs and change their priority.
 pub const FIRST_SEED_WITH_HOLDS: u64 = 1_000_000;
+/// From this seed on, and as far after each later first seed with handovers or workers, 50,000 histories also update jobs.
+pub const FIRST_SEED_WITH_UPDATES: u64 = 1_050_000;
+
+/// Whether the history of this seed has them.
+#[must_use]
+pub fn has_updates(seed: u64) -> bool {
+    let first = FIRST_SEED_WITH_UPDATES % FIRST_SEED_WITH_HANDOVERS;
+    seed >= FIRST_SEED_WITH_UPDATES && (first..first + 50_000).contains(&(seed % FIRST_SEED_WITH_HANDOVERS))
+}
+
+/// Time in calm after which a node has a changed time limit.
+pub(crate) const LIMIT_ARRIVES_US: u64 = 3 * protocol::limits::REPORT_MS * MS;
 /// From this seed up to those with handovers, clients also run pipelines, by hand and by schedules.
 pub const FIRST_SEED_WITH_PIPELINES: u64 = 1_300_000;
 /// Those seeds.

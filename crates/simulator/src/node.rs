@@ -314,6 +314,16 @@ pub(crate) fn level(config: ClusterConfig, node: &Node) -> u16 {
 
 /// Creates the settings of a run.
 pub(crate) fn settings(config: ClusterConfig, node: &Node) -> CoreSettings {
+    let mut offer = Offer {
+        slots: node.slots,
+        classes: BTreeSet::from([CLASS.to_string()]),
+        resources: BTreeMap::from([(RESOURCE.to_string(), 1_000)]),
+        ..Offer::default()
+    };
+    // Only updates name nodes. The reports of other seeds keep their size.
+    if crate::limits::has_updates(config.seed) {
+        offer.set_name(node.name.clone());
+    }
     CoreSettings {
         is_ephemeral: config.is_ephemeral(node.id),
         member: node.member(),
@@ -322,12 +332,7 @@ pub(crate) fn settings(config: ClusterConfig, node: &Node) -> CoreSettings {
         seed: config.seed ^ node.id.0 << 32 ^ node.boot.0,
         heartbeat_ticks: HEARTBEAT_TICKS,
         election_ticks: ELECTION_TICKS,
-        offer: Offer {
-            slots: node.slots,
-            classes: BTreeSet::from([CLASS.to_string()]),
-            resources: BTreeMap::from([(RESOURCE.to_string(), 1_000)]),
-            ..Offer::default()
-        },
+        offer,
         answer_timeouts: node_core::AnswerTimeouts {
             default_ms: config.answer_timeout_ms,
             ..node_core::AnswerTimeouts::default()

@@ -14,7 +14,7 @@ use crate::limits::{
     BATCH_WAIT_US, LEDGER_CHECK_ENTRIES, MS, NODES_WITHOUT_WORKERS, SLOW_DISK_BYTES_A_US, SPEED_WINDOWS_US,
 };
 use crate::network::SessionDirection;
-use crate::node::{self, RESOURCE_EVERY, RESOURCE_MILLI};
+use crate::node::{self, RESOURCE_MILLI};
 use crate::world::{Event, World};
 
 impl World<'_> {
@@ -110,6 +110,12 @@ impl World<'_> {
                     let grace_us = self.rng.between(MS, 500 * MS);
                     self.after(grace_us, Event::AttemptEnd(host, boot, attempt, false));
                 }
+            }
+            Output::TimeLimit(attempt, limit) => {
+                self.nodes[host]
+                    .running
+                    .iter_mut()
+                    .for_each(|running| running.executor.set_limit(attempt, limit));
             }
             Output::Reply { request_id, outcome } => {
                 return self.on_outcome(host, request_id, outcome);
@@ -288,8 +294,9 @@ impl World<'_> {
         };
         let held = running.core.worker().held().filter(own).count();
         let needs_resource = |attempt: &protocol::AttemptRef| {
-            let program = self.checker.jobs.get(&attempt.job).and_then(|job| SimProgram::read(&job.payload));
-            own(attempt) && program.is_some_and(|program| program.number.is_multiple_of(RESOURCE_EVERY))
+            let job = self.checker.jobs.get(&attempt.job);
+            job.and_then(|job| job.attempts.get(attempt.attempt as usize - 1))
+                .is_some_and(|one| one.has_resource)
         };
         let resource_users = running.core.worker().held().filter(needs_resource).count() as u64;
         must(resource_users * RESOURCE_MILLI <= 1_000, "never_over_capacity", || {
@@ -326,7 +333,8 @@ impl World<'_> {
         let Some(program) = program else {
             return must(false, "result_is_of_its_payload", || format!("{dispatch:?} is of nobody"));
         };
-        let runs_us = running.executor.start(dispatch.attempt, program);
+        let runs_us =
+            running.executor.start(dispatch.attempt, program, protocol::TimeLimit::of(&dispatch.spec));
         let count = running.executor.len();
         let runs_us = self.run_time_us(host, runs_us);
         self.digest.add(&dispatch.attempt);

@@ -13,6 +13,7 @@ impl World<'_> {
         self.after(CHECK_US, Event::Check);
         let Some(leader) = self.leader() else { return Ok(()) };
         self.check_followers(leader)?;
+        self.check_time_limits(leader)?;
         let Some(core) = self.nodes[leader].running.as_ref().map(|running| &running.core) else {
             return Ok(());
         };
@@ -78,14 +79,15 @@ impl World<'_> {
         self.checker.no_child_is_forgotten(self.now_us, ledger)
     }
 
-    /// Whether a job waits for a node that has its command, or for one that lasts.
+    /// Whether a job excludes a node, or waits for one that has its command or that lasts.
     fn avoids_some_nodes(&self, ledger: &master::Ledger, id: protocol::JobId) -> bool {
         let Some(job) = ledger.changed_job(id) else { return false };
-        job.attempts.iter().any(|attempt| {
-            let was_stopped =
-                attempt.state == protocol::AttemptState::Lost && self.config.is_ephemeral(attempt.node);
-            was_stopped || attempt.lacked_command()
-        })
+        !job.spec.extensions.exclude_nodes.is_empty()
+            || job.attempts.iter().any(|attempt| {
+                let was_stopped =
+                    attempt.state == protocol::AttemptState::Lost && self.config.is_ephemeral(attempt.node);
+                was_stopped || attempt.lacked_command()
+            })
     }
 }
 

@@ -31,6 +31,7 @@ impl Master {
                     let requester =
                         RequestOrigin { gateway: origin.gateway, boot: origin.boot, number: origin.number };
                     self.adopting.remove(&requester);
+                    self.end_update(ledger, *job, requester);
                     let is_large = self.large_submits.remove(&requester);
                     if self.submits.remove(&requester) && (is_large || !self.applies_soon(origin.gateway)) {
                         self.answer(requester, answer.clone());
@@ -92,6 +93,7 @@ impl Master {
             FactKind::Adjusted { job, priority_before, .. } => {
                 self.on_adjusted(ledger, *job, *priority_before)
             }
+            FactKind::Updated { job, .. } => self.on_updated(ledger, *job),
             // A job of a schedule did not come as a request, where this is decided.
             FactKind::Accepted { job, .. }
                 if self.queue.arriving(*job).is_none()
@@ -220,7 +222,7 @@ impl Master {
         match state {
             Some(JobState::Queued) if !stored.is_some_and(|stored| stored.spec().extensions.held) => {
                 let waits = stored.is_some_and(|stored| self.waits_for_stop(ledger, id, stored.spec()));
-                if !waits && !self.planned.contains_key(&id) {
+                if !waits && !self.planned.contains_key(&id) && !self.is_updating(id) {
                     self.queue.insert(ledger, id);
                     self.begin_retry_wait(stored, id);
                 }
@@ -296,6 +298,6 @@ impl Master {
 }
 
 /// Returns true if the job has had no attempt and fails if no node can run it.
-fn must_be_decided(job: &Job) -> bool {
+pub(super) fn must_be_decided(job: &Job) -> bool {
     job.attempts.is_empty() && job.spec.if_unsatisfiable == IfUnsatisfiable::Fail
 }

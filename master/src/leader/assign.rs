@@ -88,7 +88,7 @@ impl Master {
             }
         }
         // Whether a parent is still being stopped is decided when the job is in the ledger.
-        if unsuccessful_parents(ledger, spec).next().is_none() {
+        if unsuccessful_parents(ledger, spec).next().is_none() && !self.is_updating(job) {
             self.queue.add_arriving(job, spec, self.now_ms);
         }
         None

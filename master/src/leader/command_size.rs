@@ -12,6 +12,7 @@ pub(super) fn weight_bytes(command: &Command) -> usize {
             Command::SubmitBatch { round, .. } => round.weight_bytes() as usize,
             Command::Schedule { order, .. } => order.weight_bytes() as usize,
             Command::Secret { .. } => protocol::secret::VALUE_BYTES,
+            Command::Update { settings, .. } => protocol::update::weight_bytes(settings),
             Command::Resolve { jobs, .. } => {
                 jobs.iter().map(|(_, resolution)| resolution.weight_bytes()).sum()
             }

@@ -452,8 +452,8 @@ impl JobQueue {
         }
     }
 
-    /// The position that a job of the ledger has if it is in the queue. It can be computed because a waiting job changes
-    /// only in its priority ([`JobQueue::remove_from_priority`]).
+    /// The position that a job of the ledger has if it is in the queue. It can be computed because a job in the queue changes
+    /// only in its priority ([`JobQueue::remove_from_priority`]). For an update it leaves first.
     pub(crate) fn entry_of(&self, ledger: &Ledger, job: JobId) -> Option<QueueEntry> {
         let (QueuedJob { spec, tried_on }, position) = position_of(ledger, job)?;
         let subgroup = self.in_subgroups.get(&position.order);

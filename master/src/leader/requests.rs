@@ -69,6 +69,9 @@ impl Master {
             Request::SubmitBatch(round) => Command::SubmitBatch { round: Arc::new(round), origin },
             Request::CancelBatch { batch } => Command::CancelBatch { batch, origin },
             Request::Adjust { job, adjustment } => Command::Adjust { job, adjustment, origin },
+            Request::Update { job, settings, is_admin } => {
+                Command::Update { job, settings, is_admin, origin }
+            }
             Request::Schedule(order) => Command::Schedule { order, origin },
             Request::Recodex(command) => Command::Recodex { command, origin },
             Request::People(change) => Command::People { change, origin },
@@ -137,6 +140,9 @@ impl Master {
         }
         if let Command::Recodex { command: RecodexCommand::Adopt { attempt, .. }, .. } = &command {
             self.adopting.insert(requester, *attempt);
+        }
+        if let Command::Update { job, .. } = command {
+            self.begin_update(ledger, job, requester);
         }
         self.submits.insert(requester);
         if weight_bytes(&command) >= protocol::flow::LARGE_BYTES
@@ -230,6 +236,7 @@ impl Master {
         self.send_pending(ledger, from, report);
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let number = peer.register_answer(now_ms);
+        self.send_time_limits(ledger, from, number, &expected);
         let answer = ExpectedAttempts { number, report: report.number, expected, roster: Vec::new() };
         let answer = self.report_answer(ledger, from, answer);
         self.send(from, answer);
@@ -389,6 +396,7 @@ fn adds_data(command: &Command) -> bool {
         Command::CancelBatch { .. }
         | Command::Recodex { .. }
         | Command::Adjust { .. }
+        | Command::Update { .. }
         | Command::People { .. }
         | Command::Secret { .. }
         | Command::Resolve { .. }

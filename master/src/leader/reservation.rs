@@ -81,6 +81,11 @@ impl Reservations {
         }
     }
 
+    /// Forgets a skipped job whose fields are about to change.
+    pub(crate) fn forget_skipped(&mut self, job: JobId) {
+        self.skipped.retain(|waiting| waiting.job != job);
+    }
+
     /// Forgets the jobs that the last scan has skipped.
     pub(crate) fn begin_scan(&mut self) {
         self.skipped.clear();

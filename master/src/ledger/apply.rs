@@ -16,6 +16,7 @@ mod requeue;
 mod resolve;
 mod retry;
 mod schedules;
+mod update;
 mod waiting;
 mod webhooks;
 
@@ -116,6 +117,9 @@ impl EntryApplier<'_> {
             Command::People { change, origin } => self.change_people(change, origin),
             Command::Secret { change, origin } => self.change_secret(change, origin),
             Command::Resolve { jobs, origin } => self.resolve_all(jobs, origin),
+            Command::Update { job, settings, is_admin, origin } => {
+                self.update(*job, settings, *is_admin, origin)
+            }
             #[cfg(feature = "next-level")]
             Command::Note { .. } => {}
         }

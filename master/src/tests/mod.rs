@@ -56,5 +56,6 @@ mod snapshots;
 mod spares;
 mod start_times;
 mod stopping;
+mod updates;
 mod usage;
 mod webhooks;

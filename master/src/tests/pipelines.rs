@@ -7,7 +7,7 @@ use alloc::vec;
 use protocol::inputs::InputSource;
 use protocol::limits::BATCH_JOBS;
 use protocol::step::Step;
-use protocol::{Command, FailureReason, JobId, JobState, Pipeline, Resolution};
+use protocol::{CacheRule, Command, FailureReason, JobId, JobSetting, JobState, Pipeline, Resolution};
 
 use super::scene::*;
 use crate::{Ledger, Retention};
@@ -23,6 +23,7 @@ fn after_split() -> Book {
             (position == 1).then_some(InputSource { position: 0, pattern: None }),
         );
         let mut job = spec("echo");
+        job.extensions.cache = Some(CacheRule { key: [0; 32], max_age_ms: 1, answer: None }.into());
         job.extensions.step = Some(
             Step { run: RUN, position, name: position.to_string(), needs: vec![], after, each, item: None }
                 .into(),
@@ -68,6 +69,15 @@ fn a_step_is_expanded_once_and_the_next_one_waits_for_all_its_jobs() {
     succeed(&mut book, 103);
     succeed(&mut book, 102);
     assert_eq!(book.ledger.batch(RUN).unwrap().end(), Some(JobState::Succeeded));
+}
+
+#[test]
+fn a_cache_key_is_not_updated_during_its_resolution() {
+    let ledger = after_split().ledger;
+    let requirement = [JobSetting::Requirement("env".into(), Some("new".into()))];
+    assert!(ledger.updated_spec(JobId(101), &requirement, true).is_err());
+    assert!(ledger.updated_spec(JobId(101), &[JobSetting::Priority(9)], true).is_ok());
+    assert!(ledger.updated_spec(JobId(102), &requirement, true).is_ok(), "it still waits for 101");
 }
 
 #[test]

@@ -97,6 +97,7 @@ pub(super) struct Worker {
     pub(super) dispatched: Vec<AttemptRef>,
     /// The job of the last one.
     pub(super) last_spec: Option<Arc<JobSpec>>,
+    pub(super) limits: Vec<(AttemptRef, protocol::TimeLimit)>,
     pub(super) settled: Vec<(AttemptRef, ResultVerdict)>,
     /// Answers of the leader.
     pub(super) answers: BTreeMap<u64, Answer>,
@@ -135,6 +136,7 @@ impl Worker {
             ledger: protocol::LedgerStatus::default(),
             summary: None,
             diverged: None,
+            limits: Vec::new(),
             held: BTreeSet::new(),
             waiting: Vec::new(),
             unsettled: BTreeMap::new(),
@@ -196,6 +198,7 @@ impl Worker {
                 self.unsettled.remove(&attempt);
                 self.settled.push((attempt, verdict));
             }
+            ToNode::TimeLimits { limits, .. } => self.limits = limits,
             ToNode::Pending { .. } | ToNode::Transferring | ToNode::OldDisk => {}
             ToNode::Diverged { index } => self.diverged = Some(index),
             ToNode::Forwarded { number, answer } => {

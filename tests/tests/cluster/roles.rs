@@ -27,7 +27,7 @@ fn least_role(route: &api_types::Route) -> usize {
             1
         }
         RetryJobs | CancelJobs | ResubmitJobs | HoldJobs | ReleaseJobs | SetPriorities => 1,
-        RunPipeline | SetSecret | RemoveSecret => 1,
+        RunPipeline | SetSecret | RemoveSecret | UpdateJob | UpdateJobs => 1,
         CancelJob | RetryJob | ResubmitJob | HoldJob | ReleaseJob | SetPriority | RequeueJob
         | CancelBatch | RetryBatch | ResubmitBatch => 1,
         PutSchedule | RemoveSchedule | RunSchedule | PauseSchedule | ResumeSchedule => 1,
@@ -92,6 +92,7 @@ async fn changes_are_for_owners(owner: &Visitor, other: &Visitor, allowed: &Visi
         ("POST", format!("{job}/requeue"), &none),
         ("POST", format!("{job}/release"), &none),
         ("POST", format!("{job}/priority"), &json!({"priority": 9})),
+        ("POST", format!("{job}/update"), &json!({"timeout": "1h"})),
         ("POST", format!("{job}/cancel"), &none),
         ("POST", format!("{job}/retry"), &none),
         ("POST", format!("{job}/resubmit"), &json!({"timeout": "1m"})),

@@ -6,3 +6,4 @@ mod handover;
 mod minds;
 mod slow_links;
 mod terminated;
+mod time_limits;

@@ -113,7 +113,7 @@ pub(crate) async fn check(context: &ApiContext, call: &Call) -> Result<(), Probl
         return Err(Problem::new(ProblemKind::Starting, detail).not_accepted());
     }
     match call.operation() {
-        CancelJob | RetryJob | ResubmitJob | HoldJob | ReleaseJob | SetPriority | RequeueJob => {
+        CancelJob | RetryJob | ResubmitJob | HoldJob | ReleaseJob | SetPriority | RequeueJob | UpdateJob => {
             let found = job::named(context, call).await.map_err(Problem::not_accepted)?;
             caller.check_owner("the job belongs to", &found.job.spec.submitter)
         }

@@ -263,7 +263,7 @@ pub(crate) async fn answer(
     Ok(response::json(&applied(context, ids, next).await?))
 }
 
-async fn applied(
+pub(crate) async fn applied(
     context: &ApiContext,
     ids: impl Iterator<Item = JobId>,
     next: Option<u64>,

@@ -224,6 +224,7 @@ fn retry_spec(job: &Job, fields: &ClientFields) -> JobSpec {
         after: spec.extensions.source_parents().iter().map(source).collect(),
         cache,
         held: false,
+        updated: false,
         ..spec.extensions.clone()
     };
     extensions.clear_resolution();

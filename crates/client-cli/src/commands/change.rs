@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::{AcceptedBatch, Answer, Batch, ChangedJobs, Dependencies, Job, PriorityFields, to_json};
+use api_types::{
+    AcceptedBatch, Answer, Batch, ChangedJobs, Dependencies, Job, PriorityFields, Warning, to_json,
+};
 use clap::Args;
 use http_service::{ApiError, ApiRequest};
-use protocol::{JobId, JobState};
+use protocol::{JobId, JobState, WarningCode};
 use serde_json::{Value, json};
 
 use crate::requests::client::{self, Client, MAX_ITEMS, with_query};
@@ -23,6 +25,7 @@ use crate::terminal::{notes, warnings};
 pub(crate) const BATCH_JOBS: &str = "1000";
 /// The only change without a route for filters.
 const REQUEUE: &str = "requeue";
+const UPDATE: &str = "update";
 
 /// Jobs to change.
 #[derive(Debug, Args)]
@@ -56,6 +59,8 @@ pub(super) struct Change {
     /// Follows the route, except for a batch.
     pub(super) query: &'static str,
     pub(super) body: Option<Value>,
+    /// The jobs that get another body.
+    pub(super) own_bodies: BTreeMap<JobId, Value>,
     /// The states in which a job can be changed.
     pub(super) states: &'static [JobState],
     /// What the user is asked, if jobs are of others.
@@ -68,7 +73,7 @@ pub(super) struct Change {
 enum Kind {
     Cancel,
     Retry,
-    /// `hold`, `release`, `priority` or `requeue`, with the text that is printed for a changed job.
+    /// `hold`, `release`, `priority`, `requeue` or `update`, with the text that is printed for a changed job.
     /// These go on after a refusal, so that one job that has started does not let the others start too. They have no route for
     /// batches, and send a filter in one request, so that the oldest jobs go first.
     Adjust(String),
@@ -76,7 +81,8 @@ enum Kind {
 
 impl Change {
     fn new(route: &'static str, states: &'static [JobState], kind: Kind) -> Self {
-        Self { route, query: "", body: None, states, action: route, none: "no job matches", kind }
+        let own_bodies = BTreeMap::new();
+        Self { route, query: "", body: None, own_bodies, states, action: route, none: "no job matches", kind }
     }
 
     pub(super) fn cancel() -> Self {
@@ -107,6 +113,12 @@ impl Change {
     pub(super) fn requeue() -> Self {
         let none = "no running job matches";
         Self { none, ..Self::new(REQUEUE, &[JobState::Running], Kind::Adjust("requeued".into())) }
+    }
+
+    pub(super) fn update(patch: Value) -> Self {
+        let none = "no open job matches that has other values";
+        let change = Self::new(UPDATE, &JobState::OPEN, Kind::Adjust("updated".into()));
+        Self { none, body: Some(patch), action: "change", ..change }
     }
 
     /// Runs a command that needs nothing else.
@@ -172,7 +184,8 @@ impl Change {
         jobs: &Selection,
     ) -> Result<BTreeSet<String>, Failure> {
         let mut changed = BTreeSet::new();
-        if !jobs.has_named_jobs || jobs.parts.len() == 1 || !self.states.contains(&JobState::Queued) {
+        let is_alike = self.own_bodies.is_empty() && self.states.contains(&JobState::Queued);
+        if !jobs.has_named_jobs || jobs.parts.len() == 1 || !is_alike {
             return Ok(changed);
         }
         let mut ids = Vec::new();
@@ -205,7 +218,8 @@ impl Change {
         let sent = match followers.get(&id.to_string()) {
             Some(new) => client.get(&format!("{JOBS}/{new}")).await,
             None => {
-                client.write(&format!("{JOBS}/{id}/{}{}", self.route, self.query), self.body.as_ref()).await
+                let body = self.own_bodies.get(&id).or(self.body.as_ref());
+                client.write(&format!("{JOBS}/{id}/{}{}", self.route, self.query), body).await
             }
         };
         let job: Answer<Job> = match sent {
@@ -214,7 +228,8 @@ impl Change {
             }
             sent => sent.map_err(client::of_newer_route)?,
         };
-        if matches!(self.kind, Kind::Retry) || self.route == REQUEUE {
+        check_confirmed(&job.warnings)?;
+        if matches!(self.kind, Kind::Retry) || [REQUEUE, UPDATE].contains(&self.route) {
             warnings::print_with_older(&job.warnings, job.warning.as_ref());
         }
         if self.route == "retry" && is_one && notes::shows_progress() {
@@ -285,6 +300,14 @@ impl Change {
     }
 }
 
+/// Fails if a running job may keep its old time limit. This is no warning, because a script must not go on as if it had more time.
+pub(super) fn check_confirmed(warnings: &[Warning]) -> Result<(), Failure> {
+    match warnings.iter().find(|warning| warning.code == WarningCode::LimitNotConfirmed.name()) {
+        Some(warning) => Err(Failure::error(safe(&format!("{} [{}]", warning.text, warning.code)))),
+        None => Ok(()),
+    }
+}
+
 fn print_retry(job: &Job) -> Result<(), Failure> {
     output::line(&safe(&job.id))?;
     // Steps of a pipeline get new inputs too.
@@ -316,20 +339,29 @@ pub(super) async fn change_in_pages(
     prints_ids: bool,
 ) -> Result<Vec<String>, Failure> {
     let (key, mut ids, mut after) = (client::new_key()?, Vec::new(), None);
+    let (mut confirmed, mut has_skipped) = (Ok(()), false);
     loop {
         let path = with_query(path, [("after", after.as_deref())]);
         let sent = client.send(ApiRequest::post(&path, &key), body).await;
-        let changed: ChangedJobs = sent.map_err(client::of_newer_route)?;
+        let mut changed: ChangedJobs = sent.map_err(client::of_newer_route)?;
         if prints_ids {
             changed.ids.iter().try_for_each(|id| output::line(id))?;
         }
+        confirmed = confirmed.and(check_confirmed(&changed.warnings));
+        has_skipped |=
+            changed.warnings.iter().any(|warning| warning.code == WarningCode::UpdateSkipped.name());
+        changed.warnings.retain(|warning| warning.code != WarningCode::LimitNotConfirmed.name());
         warnings::print(&changed.warnings);
         ids.extend(changed.ids);
         after = changed.next;
         if after.is_none() {
-            return Ok(ids);
+            break;
         }
     }
+    if has_skipped && ids.is_empty() {
+        return Err(Failure::error("nothing was changed"));
+    }
+    confirmed.map(|()| ids)
 }
 
 /// Requeues the running jobs that match, and prints their ids. One that is refused does not keep the others running.

@@ -11,6 +11,7 @@ pub(crate) mod retry;
 pub(crate) mod run;
 pub(crate) mod shell;
 pub(crate) mod submit;
+pub(crate) mod update;
 pub(crate) mod wait;
 pub(crate) mod webhook;
 

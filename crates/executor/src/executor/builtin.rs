@@ -12,6 +12,7 @@ use text::parse_seconds_or_duration_ms;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
+use crate::os::moment::Moment;
 use crate::runner::running::{RunningAttempt, timeout_text};
 use crate::supervisor::lower_priority;
 
@@ -70,7 +71,7 @@ async fn sleep(ms: u64, payload: &Bytes, timeout_ms: Option<u64>, running: &Runn
         () = tokio::time::sleep(Duration::from_millis(ms).saturating_sub(running.ran_before)) => {
             Outcome::success(payload.clone())
         }
-        outcome = interrupted(timeout_ms, running.ran_before, running) => outcome,
+        outcome = interrupted(timeout_ms, running.began, running) => outcome,
     }
 }
 
@@ -90,7 +91,7 @@ async fn spin_cpu(ms: u64, payload: &Bytes, timeout_ms: Option<u64>, running: &R
     let interruption = tokio::select! {
         _ = &mut ended => None,
         // After a handover the work begins again, and so does its time limit.
-        interruption = interrupted(timeout_ms, Duration::ZERO, running) => Some(interruption),
+        interruption = interrupted(timeout_ms, Moment::now(), running) => Some(interruption),
     };
     let Some(mut interruption) = interruption else {
         return Outcome { cpu_ms: Some(ms), ..Outcome::success(payload.clone()) };
@@ -115,9 +116,10 @@ fn burn_cpu(ms: u64, stop: &AtomicBool) -> u64 {
 }
 
 /// Waits until the attempt times out or is cancelled, and returns its outcome.
-async fn interrupted(timeout_ms: Option<u64>, used: Duration, running: &RunningAttempt) -> Outcome {
-    let Some(ms) = timeout_ms else { return running.cancelled().await };
-    let cancelled =
-        tokio::time::timeout(Duration::from_millis(ms).saturating_sub(used), running.cancelled()).await;
-    cancelled.unwrap_or_else(|_| Outcome::failure(FailureReason::Timeout, timeout_text(ms)))
+async fn interrupted(timeout_ms: Option<u64>, began: Moment, running: &RunningAttempt) -> Outcome {
+    tokio::select! {
+        biased;
+        outcome = running.cancelled() => outcome,
+        ms = running.limit.struck(began, timeout_ms) => Outcome::failure(FailureReason::Timeout, timeout_text(ms)),
+    }
 }

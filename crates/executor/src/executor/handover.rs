@@ -114,10 +114,13 @@ impl Executor {
 impl ExecutorShared {
     pub(super) fn add_to_handover(
         &self,
-        dispatch: Dispatch,
+        mut dispatch: Dispatch,
         running: &RunningAttempt,
         program: Option<Box<HandedProgram>>,
     ) {
+        if let Some(limit) = running.limit.latest() {
+            limit.of_job.apply_to(Arc::make_mut(&mut dispatch.spec));
+        }
         let is_cancelled = running.is_cancelled();
         let mut state = self.state.lock();
         state.running.remove(&dispatch.attempt);
@@ -150,6 +153,12 @@ impl ExecutorShared {
             }
             if is_cancelled {
                 running.request_stop(StopLevel::Cancel);
+            }
+            if program.as_deref().is_some_and(HandedProgram::is_terminated) {
+                running.limit.strike();
+            }
+            if remote.contains_key(&dispatch.attempt) {
+                running.limit.set_remote(None);
             }
             let mut program = program.map(|handed| {
                 let units = self.units.adopt(handed.units.clone());

@@ -20,6 +20,7 @@ mod scripts;
 mod starts;
 mod surroundings;
 mod terminated;
+mod time_limits;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,13 +4,14 @@
 //! node ── START, length, StartPlan, with the ends of two pipes ──────────────────────▶ supervisor
 //! node ── TERM_REQUEST, number of the start ─────────────────────────────────────────▶ supervisor     end of file: kill everything
 //! node ── ENTER, length, Enter, with a socket and for a new channel two more files ──▶ supervisor     since 0.8.0
+//! node ── LIMIT, length, TimeLimit ──────────────────────────────────────────────────▶ supervisor     since 0.8.0
 //! node ◀────────────────────────────────────────────── length, AttemptReport ───────── supervisor     end of file: it is gone
 //! ```
 //! Lengths and numbers have 4 bytes, little-endian. Requests and reports are encoded with postcard.
 
 use std::io::{Error, ErrorKind, Result};
 
-use protocol::FailureReason;
+use protocol::{FailureReason, TimeLimit};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +37,8 @@ const START: u8 = b'S';
 const TERM_REQUEST: u8 = b'T';
 /// Message byte: a client wants a channel. An earlier supervisor kills its program at this byte.
 const ENTER: u8 = b'E';
+/// Message byte: the time limit of the program has changed. The same holds for an earlier supervisor.
+const LIMIT: u8 = b'L';
 
 /// Length of the first part of each message to a supervisor.
 pub(crate) const HEADER_BYTES: usize = 5;
@@ -55,6 +58,8 @@ pub(crate) enum Header {
     },
     /// An [`Enter`] of this length follows.
     Enter { body_bytes: usize },
+    /// A [`TimeLimit`] of this length follows.
+    Limit { body_bytes: usize },
 }
 
 /// Report of a supervisor on one attempt.
@@ -168,12 +173,18 @@ pub(crate) fn enter_message(enter: &Enter) -> Result<Vec<u8>> {
     Ok([vec![ENTER], frame(enter)?].concat())
 }
 
+/// Encodes a changed time limit.
+pub(crate) fn limit_message(limit: TimeLimit) -> Result<Vec<u8>> {
+    Ok([vec![LIMIT], frame(&limit)?].concat())
+}
+
 /// Decodes the first part of a message to a supervisor.
 pub(crate) fn parse_header([kind, number @ ..]: [u8; HEADER_BYTES]) -> Result<Header> {
     match kind {
         START => Ok(Header::Start { body_bytes: body_bytes(number)? }),
         TERM_REQUEST => Ok(Header::Term { start_number: u32::from_le_bytes(number) }),
         ENTER => Ok(Header::Enter { body_bytes: body_bytes(number)? }),
+        LIMIT => Ok(Header::Limit { body_bytes: body_bytes(number)? }),
         _ => Err(Error::from(ErrorKind::InvalidData)),
     }
 }
@@ -245,6 +256,12 @@ mod tests {
             let message = enter_message(&Enter { entry, is_isolated: true }).unwrap();
             assert_eq!(message, [&b"E\x12\0\0\0"[..], &of_entry, &[1]].concat());
         }
+    }
+
+    #[test]
+    fn a_limit_keeps_its_bytes() {
+        let message = limit_message(TimeLimit { timeout_ms: Some(7), kill_after_ms: None }).unwrap();
+        assert_eq!(message, b"L\x03\0\0\0\x01\x07\0");
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::client_shell::ClientShell;
-use protocol::{Warning, numbering};
+use protocol::{Warning, numbering, sbatch};
 use serde::{Deserialize, Serialize};
 
 use super::preload::Caller;
@@ -50,6 +50,8 @@ pub(crate) struct Surroundings {
     pub(crate) docker: Option<DockerJob>,
     /// Where the runner of `sbatch` keeps links to the node's program.
     pub(crate) slurm_links: Option<String>,
+    /// For the same runner, if the job may differ from its payload.
+    pub(crate) sbatch_fields: Option<sbatch::ChangedFields>,
     pub(crate) caller: Caller,
     /// A line `NAME=PATH` for each input that a Python call reads in the node's file store.
     pub(crate) shared_inputs: Option<String>,
@@ -98,6 +100,7 @@ impl Surroundings {
     pub(super) fn pass_to_sbatch(&self, env: &mut Variables) {
         env.extend(self.slurm_links.clone().map(|folder| (LINKS_VARIABLE.into(), folder)));
         env.extend(self.missing_home.clone().map(|folder| (SBATCH_HOME_VARIABLE.into(), folder)));
+        env.extend(self.sbatch_fields.as_ref().map(|fields| (sbatch::FIELDS_VARIABLE.into(), fields.text())));
     }
 
     pub(super) fn pass_to_chunk(&self, env: &mut Variables) {

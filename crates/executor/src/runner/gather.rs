@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use protocol::JobSpec;
 use protocol::hung_folders::{ENVIRONMENTS, named_paths};
+use protocol::sbatch::ChangedFields;
 
 use super::run_error::{MeantFolder, NotStarted, RunError, unanswered};
 use super::scratch::LINKS_FOLDER;
@@ -99,6 +100,7 @@ impl Runner {
             },
             limits,
             is_interactive: spec.extensions.interactive,
+            sbatch_fields: ChangedFields::of(spec).filter(|_| program.kind == PayloadKind::Sbatch),
             workdir: sandbox.as_ref().and_then(Sandbox::real_workdir),
             sandbox,
             ..Surroundings::default()

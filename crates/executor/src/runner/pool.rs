@@ -325,6 +325,14 @@ impl Supervisor {
             timeout(SWEEP_TIMEOUT, self.socket.write_all(&control::term_message(self.state.starts))).await;
     }
 
+    /// Tells the supervisor of a changed limit. The runner still says when the time is over.
+    pub(crate) async fn set_limit(&mut self, limit: protocol::TimeLimit) {
+        if let Ok(message) = control::limit_message(limit) {
+            // This fails for the same reasons as `terminate`.
+            let _ = timeout(SWEEP_TIMEOUT, self.socket.write_all(&message)).await;
+        }
+    }
+
     pub(crate) fn stop_socket(&self) -> Arc<StdStream> {
         Arc::clone(&self.stop_socket)
     }

@@ -22,7 +22,7 @@ use super::output_files::{ARCHIVES, ExpectedFiles};
 use super::pool::{OutputPipes, Supervisor, SupervisorPool};
 use super::run_error::{RunError, without_supervisor};
 use super::running::{CANCELLED, RunningAttempt, StopLevel, silence_error, timeout_text};
-use super::workdir::{TimeLimit, WatchedWorkdir};
+use super::workdir::{FirstLimit, WatchedWorkdir};
 use crate::os::moment::Moment;
 use crate::os::remaining::SWEEP_TIMEOUT;
 use crate::os::usage::{UsageMeter, is_inherited_peak};
@@ -151,6 +151,7 @@ impl Runner {
         };
         let ended = read_while_running(pipes, capture, running, watched).await;
         running.clear_supervisor();
+        times.limits.timeout_ms = running.limit.timeout_ms(times.limits.timeout_ms);
         let Some(report) = ended else {
             let handed = program.hand_over().map_err(|_| RunError::Killed(LossCause::Unsupervised))?;
             return Err(RunError::HandedOver(Some(Box::new(handed))));
@@ -198,10 +199,7 @@ impl Runner {
 
     fn watch_workdir(&self, program: &StartedProgram) -> WatchedWorkdir {
         let folder = program.files.in_workdir().map(|folder| folder.to_string_lossy().into_owned());
-        let limit = program.times.limits.timeout_ms.map(|timeout_ms| TimeLimit {
-            timeout_ms,
-            ends_at: program.times.began.after(Duration::from_millis(timeout_ms)),
-        });
+        let limit = FirstLimit { began: program.times.began, timeout_ms: program.times.limits.timeout_ms };
         WatchedWorkdir::new(self.shares.watch(Vec::from_iter(folder)), limit)
     }
 }
@@ -299,10 +297,11 @@ async fn watch(
     running: &RunningAttempt,
 ) {
     let ProgramTimes { began, limits, grace, .. } = *times;
-    let limit = limits.timeout_ms.map(|ms| began.after(Duration::from_millis(ms)));
+    let limit = running.limit.struck(began, limits.timeout_ms);
     let silence = wait_for_silence(limits.quiet_ms, began, capture);
-    tokio::pin!(silence);
+    tokio::pin!(limit, silence);
     let mut stopped_at = None;
+    let mut told = None;
     loop {
         let is_running = times.terminated.is_none();
         let overdue_at = times.terminated.map(|(_, at)| {
@@ -313,7 +312,12 @@ async fn watch(
             biased;
             () = supervisor.wait_for_report() => return,
             () = running.handover() => return,
-            () = sleep_until_some(limit), if is_running => KillReason::Timeout,
+            new = running.limit.next(told), if is_running => {
+                told = Some(new);
+                supervisor.set_limit(new.of_job).await;
+                continue;
+            }
+            _ = &mut limit, if is_running => KillReason::Timeout,
             () = &mut silence, if is_running => KillReason::Quiet,
             () = running.wait_for_stop(StopLevel::Cancel), if is_running => KillReason::Cancel,
             () = running.wait_for_stop(StopLevel::Stop), if stopped_at.is_none() => {

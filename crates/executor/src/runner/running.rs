@@ -1,6 +1,7 @@
 //! Handle of one running attempt, through which the node stops it or hands it over.
 
 mod entries;
+mod time_limit;
 
 use std::net::Shutdown;
 use std::os::fd::{AsFd as _, BorrowedFd};
@@ -14,6 +15,8 @@ use protocol::{FailureReason, JobSpec, Outcome};
 use tokio::sync::watch;
 
 use self::entries::Entries;
+use self::time_limit::LimitChanges;
+pub(crate) use self::time_limit::NewLimit;
 use super::run_error::RunError;
 use crate::os::descriptors;
 use crate::os::moment::Moment;
@@ -46,9 +49,10 @@ pub(crate) struct RunningAttempt {
     /// Socket of the supervisor, while it runs the attempt's program.
     supervisor: Mutex<Option<Arc<UnixStream>>>,
     pub(crate) entries: Entries,
+    pub(crate) limit: LimitChanges,
     /// In the node: the job as it was dispatched.
     pub(crate) spec: OnceLock<Arc<JobSpec>>,
-    /// In the node: why no entry may be passed on. Its processes may not know that message.
+    /// In the node: why no entry or new limit may be passed on. Its processes may not know those messages.
     pub(crate) closed_because: Option<&'static str>,
 }
 
@@ -67,6 +71,7 @@ impl RunningAttempt {
             is_storing: AtomicBool::new(false),
             supervisor: Mutex::default(),
             entries: Entries::default(),
+            limit: LimitChanges::default(),
             spec: OnceLock::new(),
             closed_because: None,
         }

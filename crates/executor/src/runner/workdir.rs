@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use file_store::{CancelFlag, PacedWriter, Tree};
 use protocol::{FailureReason, Outcome};
-use tokio::time::{Instant, sleep_until};
 
+use crate::os::moment::Moment;
 use crate::os::shortage::has_room;
 use crate::output::reads::{Reader, Reads};
 use crate::runner::running::{RunningAttempt, StopLevel, timeout_text};
@@ -29,20 +29,20 @@ const PIECE_BYTES: usize = 1 << 20;
 pub(crate) struct WatchedWorkdir {
     /// Empty if no results are read from a `workdir`.
     paths: WatchedPaths,
-    limit: Option<TimeLimit>,
+    limit: FirstLimit,
     pub(super) reads: Reads,
     /// Set once the attempt is given up, so that its next step does not wait again.
     failure: OnceLock<Outcome>,
 }
 
-/// The `timeout` of an attempt.
-pub(crate) struct TimeLimit {
-    pub(crate) timeout_ms: u64,
-    pub(crate) ends_at: Instant,
+/// The `timeout` of a program, unless an update changes it.
+pub(crate) struct FirstLimit {
+    pub(crate) began: Moment,
+    pub(crate) timeout_ms: Option<u64>,
 }
 
 impl WatchedWorkdir {
-    pub(crate) fn new(paths: WatchedPaths, limit: Option<TimeLimit>) -> Self {
+    pub(crate) fn new(paths: WatchedPaths, limit: FirstLimit) -> Self {
         Self { paths, limit, reads: Reads::default(), failure: OnceLock::new() }
     }
 
@@ -65,10 +65,9 @@ impl WatchedWorkdir {
         }
         let is_hung = || self.paths.hung_now().is_some();
         let out_of_time = async {
-            let Some(limit) = &self.limit else { return std::future::pending().await };
-            sleep_until(limit.ends_at).await;
+            let timeout_ms = running.limit.struck(self.limit.began, self.limit.timeout_ms).await;
             self.reads.stalled(is_hung, STALL_TIMEOUT, STALL_TIMEOUT).await;
-            Outcome::failure(FailureReason::Timeout, timeout_text(limit.timeout_ms))
+            Outcome::failure(FailureReason::Timeout, timeout_text(timeout_ms))
         };
         let cancelled = async {
             let failure = running.cancelled().await;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use nix::poll::PollTimeout;
 use nix::sys::signal::Signal;
+use protocol::TimeLimit;
 use serde::Serialize;
 
 use super::channels::EnterRequest;
@@ -22,6 +23,8 @@ pub(super) enum NodeMessage {
     Term(u32),
     /// A client wants a channel in the program that runs now.
     Enter(EnterRequest),
+    /// The program that runs now has this limit.
+    Limit(TimeLimit),
 }
 
 /// Program to start.
@@ -89,6 +92,9 @@ impl NodeConnection {
                 let outputs = files.try_into().map_err(|_| ErrorKind::InvalidData)?;
                 let plan = control::parse(&self.read_body(body_bytes)?)?;
                 Ok(Some(NodeMessage::Start(Box::new(ProgramStart { plan, outputs, bytes: body_bytes }))))
+            }
+            control::Header::Limit { body_bytes } => {
+                Ok(control::parse(&self.read_body(body_bytes)?).ok().map(NodeMessage::Limit))
             }
             control::Header::Enter { body_bytes } => {
                 let body = self.read_body(body_bytes)?;

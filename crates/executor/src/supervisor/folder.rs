@@ -1,7 +1,7 @@
 //! Folder of a supervisor. It is used for one attempt after another, as long as each program leaves it as it was.
 
-use std::fs::{self, DirBuilder};
-use std::io::{ErrorKind, Result};
+use std::fs::{self, DirBuilder, File};
+use std::io::{ErrorKind, Result, Write as _};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
@@ -78,6 +78,13 @@ impl AttemptFolder {
             && names(&self.work).is_ok_and(|mut names| names.next().is_none())
             && names(&self.path).is_ok_and(|mut names| names.all(|name| name == WORK))
     }
+}
+
+/// Leaves a note in the program's folder. The job may have put anything at this path, so no existing file is opened.
+pub(super) fn replace_file(path: &Path, text: &str) {
+    let draft = path.with_extension("new");
+    let written = File::create_new(&draft).and_then(|mut file| file.write_all(text.as_bytes()));
+    let _ = written.and_then(|()| fs::rename(&draft, path));
 }
 
 fn state(folder: &Path) -> Result<FolderState> {

@@ -5,11 +5,10 @@
 //! a file in that format which the supervisor writes.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use super::folder::replace_file;
 use super::memory::MeasuredProcess;
 use crate::os::attempt_cgroup::AttemptCgroup;
 use crate::os::node_cgroup::field;
@@ -86,11 +85,7 @@ impl ScriptMemory {
             chosen.push(largest.pid);
         }
         self.killed.extend(&chosen);
-        // The job may have put anything at this path, so no existing file is opened.
-        let draft = self.events.with_extension("new");
-        let text = format!("oom_kill {}\n", self.killed.len().max(1));
-        let written = File::create_new(&draft).and_then(|mut file| file.write_all(text.as_bytes()));
-        let _ = written.and_then(|()| fs::rename(&draft, &self.events));
+        replace_file(&self.events, &format!("oom_kill {}\n", self.killed.len().max(1)));
         self.note_kill(now);
         chosen
     }
@@ -121,6 +116,8 @@ impl ScriptMemory {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::plan::Limits;
 

@@ -3,7 +3,7 @@
 use std::io::{Error, Result};
 use std::os::fd::AsFd as _;
 use std::os::unix::process::ExitStatusExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
@@ -11,10 +11,12 @@ use nix::poll::PollTimeout;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::{Pid, getpid};
+use protocol::TimeLimit;
 use system::processes::{PROC, catches_signal, stat};
 
 use super::channels::{Channels, EnterRequest};
 use super::connection::{NodeConnection, NodeMessage};
+use super::folder::replace_file;
 use super::fork_server::ForkServer;
 use super::isolated;
 use super::memory::MemoryMeter;
@@ -44,6 +46,8 @@ pub(super) struct WatchedProgram<'a> {
     kill_grace: Option<Duration>,
     /// The running time at which the grace period ends in any case.
     pub(super) kill_after: Option<Duration>,
+    /// Set for a script of `sbatch`: where its runner looks for a changed time limit.
+    pub(super) limit_file: Option<PathBuf>,
     kill_at: Option<Instant>,
     began: Instant,
     /// The program and all its processes are reaped.
@@ -83,6 +87,7 @@ impl<'a> WatchedProgram<'a> {
             start_number,
             kill_grace,
             kill_after: None,
+            limit_file: None,
             kill_at: None,
             began: Instant::now(),
             is_gone: false,
@@ -128,8 +133,16 @@ impl<'a> WatchedProgram<'a> {
                 Some(NodeMessage::Term(number)) if number == self.start_number => self.terminate(),
                 Some(NodeMessage::Term(_)) | None => {}
                 Some(NodeMessage::Enter(request)) => self.enter(request),
+                Some(NodeMessage::Limit(limit)) => self.set_limit(limit),
                 Some(NodeMessage::Start(_)) => return Err(Error::other("a start before the report")),
             }
+        }
+    }
+
+    fn set_limit(&mut self, limit: TimeLimit) {
+        self.kill_after = limit.kill_after_ms.map(Duration::from_millis);
+        if let Some(path) = &self.limit_file {
+            replace_file(path, &limit.timeout_ms.map(|ms| ms.to_string()).unwrap_or_default());
         }
     }
 

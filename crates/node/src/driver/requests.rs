@@ -32,6 +32,12 @@ impl Driver {
             }
             NodeRequest::Shrink { reply } => self.snapshots.shrink(reply, self.disk.as_ref()),
             NodeRequest::Digest { index, reply } => self.replies.add_digest(index, reply),
+            NodeRequest::TimeLimits { reply } => {
+                let mut limits = self.executor.time_limits();
+                limits.extend(core.worker().time_limits());
+                // The request may have been given up.
+                let _ = reply.send(limits);
+            }
             NodeRequest::Ended { job, reply } => {
                 self.replies.add_end(job, reply, core.ledger(), self.observer.members())
             }

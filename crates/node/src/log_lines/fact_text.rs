@@ -85,6 +85,9 @@ pub(super) fn line_of(what: &FactKind, members: &Members) -> LogLine {
         }
         FactKind::Answered { job, by } => info("cached", None, answered_by(*job, *by)),
         FactKind::Adjusted { job, adjustment, .. } => info("adjusted", None, adjusted(*job, *adjustment)),
+        FactKind::Updated { job, fields, timeout_ms } => {
+            info("updated", None, updated(*job, fields, *timeout_ms))
+        }
     }
 }
 
@@ -106,6 +109,15 @@ fn adjusted(job: JobId, adjustment: Adjustment) -> String {
             format!("Stopping attempt {attempt} of {job}, to queue the job again")
         }
     }
+}
+
+fn updated(job: JobId, fields: &[String], timeout_ms: Option<u64>) -> String {
+    let mut line = format!("Updated {job}: {}", fields.join(", "));
+    if fields.iter().any(|field| field == "timeout") {
+        line +=
+            &format!("; its time limit is now {}", timeout_ms.map_or("none".into(), text::exact_duration));
+    }
+    line
 }
 
 fn failed(attempt: AttemptRef, name: &str, reason: FailureReason) -> String {

@@ -20,11 +20,12 @@ use crate::ids::{Boot, ClusterId, JobId, NodeId};
 use crate::inputs::Resolution;
 use crate::job::JobSpec;
 use crate::job::outcome::Outcome;
-use crate::job::states::FailureReason;
+use crate::job::states::{FailureReason, LossCause};
 use crate::limits::ENTRY_COMMANDS;
 use crate::people::PeopleChange;
 use crate::recodex::RecodexCommand;
 use crate::schedule::ScheduleOrder;
+use crate::update::JobSetting;
 use crate::webhook::CallLoss;
 
 /// One entry of the log: all commands that waited when the leader wrote it.
@@ -308,6 +309,17 @@ pub enum Command {
         /// The forwarded request.
         origin: ForwardId,
     },
+    /// Changes fields of an open job, all or none. Repetitions are recognised and answered as for `Submit`.
+    Update {
+        /// The job.
+        job: JobId,
+        /// The new values.
+        settings: Arc<Vec<JobSetting>>,
+        /// Whether they may exceed the limits of the job's submitter.
+        is_admin: bool,
+        /// The forwarded request.
+        origin: ForwardId,
+    },
     /// Changes nothing.
     #[cfg(feature = "next-level")]
     Note {
@@ -353,6 +365,7 @@ impl Command {
             | Self::Expire { job, .. }
             | Self::Release { job }
             | Self::Adjust { job, .. }
+            | Self::Update { job, .. }
             | Self::Ready { job } => Some(*job),
             Self::SubmitAll { batch, .. } => Some(batch.first),
             Self::SubmitBatch { round, .. } => Some(round.jobs.first),
@@ -438,6 +451,7 @@ impl Command {
             Self::People { .. } => crate::people::LEVEL,
             Self::Secret { .. } => crate::secret::LEVEL,
             Self::Resolve { .. } => crate::inputs::LEVEL,
+            Self::Update { .. } => crate::update::LEVEL,
             #[cfg(feature = "next-level")]
             Self::Note { .. } => crate::LEVEL,
         }
@@ -470,27 +484,4 @@ pub struct ForwardId {
     pub number: u64,
     /// The lowest number that is still open at that node. Answers for lower ones are dropped.
     pub floor: u64,
-}
-
-/// Why an attempt counts as lost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LossCause {
-    /// Its worker was silent for [`crate::limits::LIVENESS_MS`].
-    Silent,
-    /// Its worker restarted, which ended the attempt.
-    Restarted,
-    /// The attached worker did not answer in time. A later answer still counts.
-    Late,
-    /// The attached worker that had the attempt disconnected or was removed.
-    WorkerGone,
-    /// Its worker returned it before it started, because another one could start it at once.
-    NotStarted,
-    /// Its worker had to exit and ended it when the time limit was over.
-    Abandoned,
-    /// The kernel killed its program because the node had no memory left.
-    OutOfMemory,
-    /// The supervisor process of its program was killed.
-    Unsupervised,
-    /// A user has requeued its job.
-    Requested,
 }

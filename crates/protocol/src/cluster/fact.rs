@@ -1,12 +1,12 @@
 //! Facts: events that the ledger records. Log lines, events and metrics about jobs are made only from facts.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::adjustment::Adjustment;
-use crate::command::LossCause;
 use crate::ids::{AttemptRef, JobId, NodeId, Revision};
-use crate::job::states::{BatchCounts, FailureReason, JobState};
+use crate::job::states::{BatchCounts, FailureReason, JobState, LossCause};
 use crate::member::LeaderTerm;
 use crate::schedule::{RecentSlot, ScheduleChange};
 use crate::webhook::{CallLoss, CallSubject};
@@ -223,6 +223,15 @@ pub enum FactKind {
         /// The node.
         node: NodeId,
     },
+    /// A user [updated](crate::update) a job. The values are in the job, because they can be large.
+    Updated {
+        /// The job.
+        job: JobId,
+        /// The names of the fields that have changed.
+        fields: Vec<String>,
+        /// The time limit that the job has now.
+        timeout_ms: Option<u64>,
+    },
 }
 
 impl FactKind {
@@ -235,6 +244,7 @@ impl FactKind {
             | Self::Expired { job, .. }
             | Self::Released { job }
             | Self::Adjusted { job, .. }
+            | Self::Updated { job, .. }
             | Self::Answered { job, .. } => Some(*job),
             Self::Assigned { attempt, .. }
             | Self::Finished { attempt, .. }

@@ -11,13 +11,14 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-use crate::command::LossCause;
 use crate::ids::{AttemptRef, Boot, NodeId};
 use crate::job::JobSpec;
 use crate::job::outcome::Outcome;
+use crate::job::states::LossCause;
 use crate::member::{Load, NodeLoad, Offer, Progress};
 use crate::replica::{LedgerStatus, WorkerSummary};
 use crate::request::{Answer, Request};
+use crate::update::TimeLimit;
 
 /// A message with its sender, session and term.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -151,6 +152,13 @@ pub enum ToNode {
     Transferring,
     /// The node has had a newer run or session than this one, so its disk has gone back: the node must stop.
     OldDisk,
+    /// Comes before the answer to a report, if the node has attempts of [updated](crate::update) jobs: the limits of all these.
+    TimeLimits {
+        /// [`ExpectedAttempts::number`] of that answer.
+        number: u64,
+        /// The attempts with their limits.
+        limits: Vec<(AttemptRef, TimeLimit)>,
+    },
 }
 
 /// All attempts that a worker should hold, according to the leader.

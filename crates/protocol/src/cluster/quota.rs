@@ -86,10 +86,28 @@ impl Quotas {
         excess(submitter, "priority", priority.into(), most, |number| number.to_string())
     }
 
-    /// The running time at which the program of a [fitted](Self::fit) job is killed. `None` if its `kill_grace` ends before.
+    /// Says what an update raises beyond the limits. What an admin has allowed may stay, or be lowered.
+    #[must_use]
+    pub fn update_excess(&self, old: &JobSpec, new: &JobSpec) -> Option<String> {
+        let (name, quota) = (new.turn(), self.of(new.turn()));
+        let amount = |asked: Option<u64>| asked.unwrap_or(u64::MAX);
+        let memory = |job: &JobSpec| amount(Some(job.memory_bytes).filter(|bytes| *bytes > 0));
+        let raised = |field, before: u64, after: u64, most: Option<u64>, text: fn(u64) -> String| {
+            let most = most.filter(|most| after > before.max(*most))?;
+            let asked = if after == u64::MAX { "none".to_string() } else { text(after) };
+            Some(format!("{field} is {asked}, and the limit for {} is {}", shown(name), text(most)))
+        };
+        raised("timeout", amount(old.timeout_ms), amount(new.timeout_ms), quota.timeout_ms, exact_duration)
+            .or_else(|| raised("memory", memory(old), memory(new), quota.memory_bytes, exact_size))
+            .or_else(|| self.priority_excess(name, new.priority).filter(|_| new.priority > old.priority))
+    }
+
+    /// The running time at which the program of a [fitted](Self::fit) or updated job is killed. `None` if its `kill_grace` ends before.
     #[must_use]
     pub fn kill_after_ms(&self, job: &JobSpec) -> Option<u64> {
-        let latest_ms = self.of(job.turn()).timeout_ms?.saturating_add(GRACE_PAST_LIMIT_MS);
+        // Only an admin can give a job more than its submitter's limit.
+        let allowed_ms = self.of(job.turn()).timeout_ms?.max(job.timeout_ms?);
+        let latest_ms = allowed_ms.saturating_add(GRACE_PAST_LIMIT_MS);
         let asked_ms = job.timeout_ms?.saturating_add(job.extensions.kill_grace_ms?);
         (asked_ms > latest_ms).then_some(latest_ms)
     }

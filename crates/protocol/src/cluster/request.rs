@@ -14,6 +14,7 @@ use crate::member::Member;
 use crate::people::PeopleChange;
 use crate::recodex::RecodexCommand;
 use crate::schedule::ScheduleOrder;
+use crate::update::JobSetting;
 
 /// A request that only the leader can handle.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,6 +113,15 @@ pub enum Request {
     Resolve(Arc<Vec<(JobId, Resolution)>>),
     /// Set or remove a secret. Needs level 3 of the cluster.
     Secret(crate::secret::SecretChange),
+    /// Propose a [`crate::Command::Update`]. Needs level 7 of the cluster.
+    Update {
+        /// The job.
+        job: JobId,
+        /// The new values.
+        settings: Arc<Vec<JobSetting>>,
+        /// Whether they may exceed the limits of the job's submitter.
+        is_admin: bool,
+    },
 }
 
 impl Request {

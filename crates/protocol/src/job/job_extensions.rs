@@ -170,6 +170,8 @@ extensions! {
     ClientShell client_shell: Option<ClientShell>, level client_shell::LEVEL, cached false;
     /// Whether the program starts only when a client has come, and has that client's terminal or streams.
     Interactive interactive: bool, level crate::level::CHANNEL_LEVEL, cached false;
+    /// Whether the job was [updated](crate::update), so that its node may have an older time limit. Set by the ledger.
+    Updated updated: bool, level crate::update::LEVEL, cached false;
     /// Any text.
     [feature "next-level"]
     Note note: Option<String>, level crate::LEVEL, cached false;

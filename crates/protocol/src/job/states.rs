@@ -205,3 +205,26 @@ impl BatchCounts {
         }
     }
 }
+
+/// Why an attempt counts as lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LossCause {
+    /// Its worker was silent for [`crate::limits::LIVENESS_MS`].
+    Silent,
+    /// Its worker restarted, which ended the attempt.
+    Restarted,
+    /// The attached worker did not answer in time. A later answer still counts.
+    Late,
+    /// The attached worker that had the attempt disconnected or was removed.
+    WorkerGone,
+    /// Its worker returned it before it started, because another one could start it at once.
+    NotStarted,
+    /// Its worker had to exit and ended it when the time limit was over.
+    Abandoned,
+    /// The kernel killed its program because the node had no memory left.
+    OutOfMemory,
+    /// The supervisor process of its program was killed.
+    Unsupervised,
+    /// A user has requeued its job.
+    Requested,
+}

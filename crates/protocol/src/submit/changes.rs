@@ -1,6 +1,8 @@
 //! Changes the fields of a job that is submitted again. The changes are a JSON merge patch (RFC 7396) of its
 //! [fields](super::fields_of), and the result is checked like any submission.
 
+pub(super) mod update;
+
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

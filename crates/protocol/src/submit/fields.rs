@@ -1,6 +1,5 @@
 //! The fields of a submission: how each is read, and how it is written, so that users can change a job and send it again.
 
-use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
@@ -17,7 +16,7 @@ use crate::absence::LostAfter;
 use crate::job::states::FailureReason;
 use crate::job::{IfUnsatisfiable, JobSpec};
 use crate::job_extensions::{KeyLimits, RetryRule};
-use crate::limits::{LABELS, RATE_PERIODS_MS};
+use crate::limits::LABELS;
 use crate::parents::Parent;
 use crate::start_time::StartTime;
 use crate::stored_file::{FileKind, StoredFile};
@@ -266,11 +265,7 @@ fn lost_after(job: &JobSpec) -> Value {
 }
 
 fn key_limits(limits: &KeyLimits) -> Value {
-    let rate = limits.rate.map(|(starts, period_ms)| {
-        let unit = RATE_PERIODS_MS.iter().position(|known| *known == period_ms).unwrap_or_default();
-        format!("{starts}/{}", ["s", "m", "h"][unit])
-    });
-    json!({"key": limits.key, "concurrency": limits.concurrency, "rate": rate})
+    json!({"key": limits.key, "concurrency": limits.concurrency, "rate": limits.rate_text()})
 }
 
 fn retry(job: &JobSpec) -> Value {

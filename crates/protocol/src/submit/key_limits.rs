@@ -69,6 +69,16 @@ impl FieldReader<'_> {
     }
 }
 
+impl KeyLimits {
+    /// The rate as a submission has it.
+    #[must_use]
+    pub fn rate_text(&self) -> Option<String> {
+        let (starts, period_ms) = self.rate?;
+        let unit = RATE_PERIODS_MS.iter().position(|known| *known == period_ms).unwrap_or_default();
+        Some(format!("{starts}/{}", ["s", "m", "h"][unit]))
+    }
+}
+
 /// Parses a rate like `5/s` into a number of starts and a period in milliseconds.
 fn rate_of(text: &str) -> Option<(u32, u64)> {
     let (number, unit) = text.split_once('/')?;

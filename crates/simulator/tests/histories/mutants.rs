@@ -62,6 +62,7 @@ const EXPECTED: &[(Mutant, &[&str])] = &[
     (Mutant::IgnoresOwnPast, &["old_disk_ends"]),
     (Mutant::FoundsAgain, &["one_leader_a_term"]),
     (Mutant::AssignsHeld, &["held_never_starts"]),
+    (Mutant::PlansDuringUpdate, &["placed_as_updated", "never_over_capacity", "shares_hold"]),
     (Mutant::IgnoresArrivingEntry, &["load_is_harmless"]),
     (Mutant::SilentWhileWriting, &["load_is_harmless"]),
     (Mutant::SilentWhileBusy, &["load_is_harmless"]),
@@ -112,6 +113,7 @@ fn find(mutant: Mutant) -> Option<Violation> {
         // A worker has no ledger in which it could notice an old disk by itself.
         Mutant::RecordsNoRun | Mutant::HearsOldDisk => FIRST_SEED_WITH_WORKERS + FIRST_SEED_WITH_OLD_DISKS,
         Mutant::AssignsHeld => FIRST_SEED_WITH_HOLDS,
+        Mutant::PlansDuringUpdate => simulator::limits::FIRST_SEED_WITH_UPDATES + 3,
         Mutant::NeverPauses => simulator::limits::FIRST_SEED_WITH_FAILING_NODE,
         Mutant::RepeatsItem => simulator::limits::FIRST_SEED_WITH_PIPELINES,
         // In every third history the first leader's clock is ahead. In others, a late schedule may show the fault first.

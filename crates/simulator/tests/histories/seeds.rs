@@ -35,6 +35,15 @@ fn every_history_with_holds_keeps_every_promise() {
 }
 
 #[test]
+fn every_history_with_updates_keeps_every_promise() {
+    // Plain, with handovers, and with workers.
+    for step in 0..3 {
+        let first = simulator::limits::FIRST_SEED_WITH_UPDATES + step * FIRST_SEED_WITH_HANDOVERS;
+        simulate_all(first, 2 * SEEDS_PER_OTHER_SEED).expect("numbers");
+    }
+}
+
+#[test]
 fn every_history_with_pipelines_keeps_every_promise() {
     simulate_all(FIRST_SEED_WITH_PIPELINES, 2 * SEEDS_PER_OTHER_SEED).expect("numbers");
 }

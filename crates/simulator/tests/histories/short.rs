@@ -21,6 +21,7 @@ const FOUND_EARLY: &[Mutant] = &[
     Mutant::SlotFreedByJobsEnd,
     Mutant::OverCapacity,
     Mutant::IgnoresShares,
+    Mutant::PlansDuringUpdate,
     Mutant::OwnClock,
     Mutant::RepeatsItem,
     Mutant::EndsWithLead,
@@ -53,6 +54,11 @@ fn a_history_with_pipelines_keeps_every_promise() {
 #[test]
 fn a_history_with_workers_and_handovers_keeps_every_promise() {
     assert_whole(FIRST_SEED_WITH_WORKERS + FIRST_SEED_WITH_HANDOVERS + 1);
+}
+
+#[test]
+fn a_history_with_updates_keeps_every_promise() {
+    assert_whole(simulator::limits::FIRST_SEED_WITH_UPDATES + 1);
 }
 
 #[test]

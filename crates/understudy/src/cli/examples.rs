@@ -62,6 +62,14 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
             "understudy retry latest -- sort -r /etc/passwd",
         ],
     ),
+    (
+        "update",
+        &[
+            "understudy update --timeout +2h %42",
+            "understudy update --memory 32GiB %43",
+            "understudy update --batch sweep --limit-concurrency 20",
+        ],
+    ),
     ("requeue", &["understudy requeue %42", "understudy requeue --name train"]),
     ("hold", &["understudy hold latest", "understudy hold --name count"]),
     ("release", &["understudy release latest", "understudy release --state queued,scheduled,blocked"]),

@@ -26,6 +26,7 @@ pub(super) const COMMANDS: [(&str, &[&str]); 5] = [
             "why",
             "cancel",
             "retry",
+            "update",
             "hold",
             "release",
             "requeue",

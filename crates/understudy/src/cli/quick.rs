@@ -73,6 +73,7 @@ fn client_subcommand(name: &str) -> Option<clap::Command> {
         "wait" => with_flags("wait", Client::Wait),
         "cancel" => with_flags("cancel", Client::Cancel),
         "retry" => with_flags("retry", Client::Retry),
+        "update" => with_flags("update", Client::Update),
         "hold" => with_flags("hold", Client::Hold),
         "release" => with_flags("release", Client::Release),
         "requeue" => with_flags("requeue", Client::Requeue),

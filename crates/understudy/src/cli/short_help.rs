@@ -21,7 +21,7 @@ const COMMANDS: &str = "up init login status run submit jobs wait output why sch
 const MORE_COMMANDS: &str = "exec, shell, cancel, retry, logs, secret, invite, join, backup";
 
 /// The common flags of commands that have many, the most common first. They are shown as far as the screen has room.
-const COMMON_FLAGS: [(&[&str], &str); 17] = [
+const COMMON_FLAGS: [(&[&str], &str); 18] = [
     (&["run"], "name script input output here env timeout cpu memory gpus max-attempts"),
     (&["exec"], "name env input output workdir timeout cpu memory gpus node max-attempts"),
     (&["shell"], "gpus cpu memory timeout node name env workdir packages"),
@@ -36,6 +36,7 @@ const COMMON_FLAGS: [(&[&str], &str); 17] = [
     (&["wait"], "timeout state name batch label user since json"),
     (&["output"], "follow stderr csv files state name batch label"),
     (&["retry"], "state name batch reason timeout memory env input yes"),
+    (&["update"], "timeout memory cpu gpus set-node limit-concurrency batch name"),
     (&["batch retry"], "timeout memory env input payload max-attempts final"),
     (&["up"], "workers slots dir port restore isolate config webhook-allow"),
     (&["init", "join"], "service accounts from dir name advertise slots gpus isolate listen allow"),

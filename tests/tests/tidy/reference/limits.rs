@@ -40,6 +40,7 @@ const SECTIONS: &[(&str, &[Limit])] = &[
         Limit("`max_attempts`, `max_lost`", PROTOCOL, "MAX_ATTEMPTS", ""),
         Limit("All attempts, with lost and requeued ones", PROTOCOL, "ATTEMPTS_KEPT", "`requeue` is refused"),
         Limit("Any duration, and how far ahead `run_at` and `expires` can be", "crates/text/src/values.rs", "DURATION_MS", ""),
+        Limit("The changes of one update", PROTOCOL, "UPDATE_BYTES", ""),
         Limit("`kill_grace`", PROTOCOL, "KILL_GRACE_MS", ""),
         Limit("`limits.concurrency`", PROTOCOL, "LIMITS_CONCURRENCY", ""),
         Limit("Starts in `limits.rate`", PROTOCOL, "LIMITS_STARTS", ""),

@@ -160,11 +160,13 @@ fn print(job: &Job, not_started: &[u32]) -> Result<(), Failure> {
         ("files from", job.files_from.join(", ")),
         ("state", state(job, is_stopping)),
         ("priority", cell(Some(job.priority).filter(|priority| *priority != DEFAULT_PRIORITY))),
+        ("timeout", cell(timeout(job))),
         ("reason", cell(job.reason.as_ref())),
         ("why", cell(job.text.as_ref())),
         ("progress", cell(job.progress.text.as_ref())),
         ("cpu", cell(cpu(job))),
         ("memory", cell(memory(job))),
+        ("reserves", reserves(job)),
         ("resources", resources(job)),
         ("retry of", cell(job.retry_of.as_ref())),
         ("answered by", cell(job.answered_by.as_ref())),
@@ -206,6 +208,13 @@ fn state(job: &Job, is_stopping: bool) -> String {
     format!("{}{}", job.state, if job.held { " (held)" } else { "" })
 }
 
+/// The time limit, and what is left of it.
+fn timeout(job: &Job) -> Option<String> {
+    let limit = job.timeout.clone()?;
+    let Some(left_ms) = job.time_left_ms(system::clock::wall_ms()) else { return Some(limit) };
+    Some(format!("{limit}, {} left", output::duration(Duration::from_millis(left_ms))))
+}
+
 /// The use of processors by the last attempt.
 fn cpu(job: &Job) -> Option<String> {
     let time = |ms| format!("{} of processor time", output::duration(Duration::from_millis(ms)));
@@ -222,6 +231,15 @@ fn memory(job: &Job) -> Option<String> {
         Some(now) => Some(format!("{}, {}", text_of_bytes(now.memory_bytes), peak(now.memory_peak_bytes))),
         None => job.attempts.last()?.memory_peak_bytes.map(peak),
     }
+}
+
+/// The cores and the memory that the job asks for.
+fn reserves(job: &Job) -> String {
+    let cores = job.cpu.as_ref().filter(|cores| cores.as_u64() != Some(0));
+    let cores =
+        cores.map(|cores| format!("{cores} {}", if cores.as_u64() == Some(1) { "core" } else { "cores" }));
+    let memory = job.memory.filter(|bytes| *bytes > 0).map(text_of_bytes);
+    cores.into_iter().chain(memory).collect::<Vec<_>>().join(", ")
 }
 
 /// What the job reserves, and what is free beside it.

@@ -12,7 +12,7 @@ use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use protocol::{AttemptRef, FileSum, JobSpec, LossCause, Outcome};
 use serde::{Deserialize, Serialize};
-use tokio::time::{sleep, sleep_until};
+use tokio::time::sleep;
 
 use super::connection::Connection;
 use super::{NoRunner, Runners, ends, files};
@@ -148,6 +148,8 @@ impl ExecutorShared {
         let mut requests = FuturesUnordered::new();
         let mut next_stop = Some(StopLevel::Cancel);
         let entries = running.entries.listen();
+        let mut told = None;
+        running.limit.set_remote(None);
         loop {
             // Reports come last, because a runner can send them without end.
             let report = tokio::select! {
@@ -169,6 +171,12 @@ impl ExecutorShared {
                     let _ = messages::write_now(&socket, &Order::Enter(entry), Some(answer.as_fd()));
                     continue;
                 }
+                limit = running.limit.next(told) => {
+                    told = Some(limit);
+                    // If the runner does not read, the limit is not confirmed.
+                    let _ = messages::write_now(&socket, &Order::TimeLimit(limit), None);
+                    continue;
+                }
                 Some(()) = requests.next() => continue,
                 report = reports.next() => report?,
             };
@@ -176,6 +184,7 @@ impl ExecutorShared {
             match report {
                 Report::Output { is_stderr, bytes } => capture.append(&bytes, is_stderr).await,
                 Report::Status { progress, usage } => capture.set_reported(progress, usage),
+                Report::TimeLimit(limit) => running.limit.set_remote(Some(limit)),
                 Report::File(_) if next_stop.is_none() => {}
                 Report::File(request) => {
                     let (ours, theirs) = Socket::pair()?;
@@ -202,13 +211,9 @@ impl ExecutorShared {
 /// Completes when an attempt should have ended, and its runner cannot be waited for any longer. A time limit does not count the
 /// inputs and results, so after it only silence is a fault.
 async fn overdue(spec: &JobSpec, timeout_ms: Option<u64>, running: &RunningAttempt, has_spoken: &AtomicBool) {
-    let must_end = async {
-        let Some(timeout_ms) = timeout_ms else { return std::future::pending().await };
-        sleep_until(running.began.after(Duration::from_millis(timeout_ms))).await;
-    };
     let silence = async {
         tokio::select! {
-            () = must_end => {}
+            _ = running.limit.passed(running.began, timeout_ms) => {}
             () = running.wait_for_stop(StopLevel::Cancel) => {}
         }
         loop {

@@ -167,6 +167,24 @@ fn the_tests_of_programs_pass_through_a_runner() {
 }
 
 #[test]
+fn a_runner_confirms_and_keeps_a_changed_limit() {
+    let node = Node::new(None);
+    let fixture = node.start();
+    let limit = |ms| protocol::TimeLimit { timeout_ms: Some(ms), kill_after_ms: None };
+    fixture.executor.run(&dispatch(1, of("anna", "echo $$; sleep 600")));
+    fixture.printed_pids(attempt(1), 1);
+    fixture.change_limit(attempt(1), limit(3_600_000));
+    let fixture = restarted_with(fixture, node.settings.clone(), || {});
+    // As the worker of the next run repeats it.
+    fixture.change_limit(attempt(1), limit(3_600_000));
+    fixture.executor.set_time_limit(attempt(1), limit(7));
+    assert_eq!(
+        fixture.wait_for_end(attempt(1)).error.as_deref(),
+        Some("ran longer than its timeout of 7 ms")
+    );
+}
+
+#[test]
 fn each_account_has_one_runner_and_gpus_are_counted_across_them() {
     let node = Node::new(None);
     let fixture = node.start();

@@ -21,7 +21,7 @@ use crate::runner::process::messages::{self, MessageReader, Order, Report};
 use crate::runner::process::shared_copies::HeldCopies;
 use crate::runner::process::socket::Socket;
 use crate::runner::run_error::{RunError, panicked};
-use crate::runner::running::{RunningAttempt, StopLevel};
+use crate::runner::running::{NewLimit, RunningAttempt, StopLevel};
 use crate::runner::store::{NodeStore, OpenRequest, Store};
 use crate::runner::{Assignment, Runner};
 
@@ -46,6 +46,7 @@ pub(super) async fn serve(
     let running = RunningAttempt::new();
     let unanswered = Mutex::new(Some(VecDeque::new()));
     let (send_end, end) = oneshot::channel();
+    let (confirm, limits) = watch::channel(None);
     let run = async {
         let steps = Box::pin(runner.run(&job, None, &running));
         let ended = AssertUnwindSafe(steps).catch_unwind().await.unwrap_or_else(|_| Ok(panicked()));
@@ -53,11 +54,11 @@ pub(super) async fn serve(
         runner.outputs.close(job.attempt, true);
         let _ = send_end.send(last_report(ended));
     };
-    let report = send_reports(&socket, &capture, open_requests, &unanswered, end);
+    let report = send_reports(&socket, &capture, limits, open_requests, &unanswered, end);
     tokio::select! {
         biased;
         _ = async { tokio::join!(biased; run, report) } => {}
-        never = follow_orders(orders, &running, &unanswered, stopped) => match never {},
+        never = follow_orders(orders, &running, &unanswered, confirm, stopped) => match never {},
     }
 }
 
@@ -77,6 +78,7 @@ fn last_report(ended: Result<Outcome, RunError>) -> Report {
 async fn send_reports(
     socket: &Socket,
     capture: &OutputCapture,
+    mut limits: watch::Receiver<Option<NewLimit>>,
     mut requests: mpsc::Receiver<OpenRequest>,
     unanswered: &Unanswered,
     mut end: oneshot::Receiver<Report>,
@@ -96,6 +98,7 @@ async fn send_reports(
                 }
                 Some(Report::File(request))
             }
+            Ok(()) = limits.changed() => limits.borrow_and_update().map(Report::TimeLimit),
             () = sleep_until(status_at) => {
                 status_at = Instant::now() + STATUS_INTERVAL;
                 Some(Report::Status { progress: capture.progress(), usage: capture.usage() })
@@ -121,6 +124,7 @@ async fn follow_orders(
     mut orders: MessageReader,
     running: &RunningAttempt,
     unanswered: &Unanswered,
+    confirm: watch::Sender<Option<NewLimit>>,
     mut stopped: watch::Receiver<bool>,
 ) -> Infallible {
     loop {
@@ -142,6 +146,9 @@ async fn follow_orders(
                     running.entries.push(entry, socket);
                 }
             }
+            // Also one that it has already is confirmed, because the node may have restarted.
+            Ok(Order::TimeLimit(limit)) if running.limit.set(limit) => _ = confirm.send_replace(Some(limit)),
+            Ok(Order::TimeLimit(_)) => {}
             Err(_) => break,
         }
     }

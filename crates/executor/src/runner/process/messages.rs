@@ -35,6 +35,7 @@ use crate::plan::launcher::IsolationSettings;
 use crate::runner::Assignment;
 use crate::runner::checks::Check;
 use crate::runner::run_error::NotStarted;
+use crate::runner::running::NewLimit;
 use crate::runner::settings::ProgramClass;
 use crate::supervisor::docker::setup::DockerSettings;
 
@@ -93,6 +94,8 @@ pub(crate) enum Order {
     FileSocket,
     /// Comes with the socket for its answer. A runner before 0.8.0 kills the attempt at this order.
     Enter(Entry),
+    /// The same holds for this one.
+    TimeLimit(NewLimit),
 }
 
 /// From a running attempt to the node.
@@ -113,6 +116,8 @@ pub(crate) enum Report {
     Ended(Box<Outcome>),
     NotStarted(NotStarted),
     Killed(LossCause),
+    /// This [`Order::TimeLimit`] has come in time.
+    TimeLimit(NewLimit),
 }
 
 /// What an attempt wants of the node's file store.

@@ -45,6 +45,11 @@ impl StartedProgram {
 }
 
 impl HandedProgram {
+    /// Whether it has been told to end.
+    pub(crate) fn is_terminated(&self) -> bool {
+        self.times.terminated.is_some()
+    }
+
     /// The folders that the program uses.
     pub(crate) fn folders(&self) -> impl Iterator<Item = &Path> {
         std::iter::once(self.supervisor.folder.as_path()).chain(self.prepared.as_deref())

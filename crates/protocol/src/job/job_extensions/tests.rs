@@ -230,6 +230,12 @@ fn interactive_keeps_its_bytes() {
 }
 
 #[test]
+fn updated_keeps_its_bytes() {
+    let job = JobExtensions { updated: true, ..JobExtensions::default() };
+    assert_eq!((codec::encode(&job), job.level()), (vec![2, 1, 57], 7));
+}
+
+#[test]
 fn a_hold_keeps_its_bytes() {
     let held = JobExtensions { held: true, ..JobExtensions::default() };
     assert_eq!((codec::encode(&held), held.level()), (vec![2, 1, 23], 2));
