@@ -37,7 +37,7 @@ fn amount(node: &Node, resource: &str) -> u32 {
 }
 
 /// The names of the nodes that have one of these names, or whose machine has.
-fn names_among(all: &[Node], hosts: &BTreeSet<String>) -> Vec<String> {
+pub(crate) fn names_among(all: &[Node], hosts: &BTreeSet<String>) -> Vec<String> {
     let mut names = Vec::new();
     for node in all {
         let host = node.host.as_deref().unwrap_or_default();

@@ -1,5 +1,6 @@
 //! What the runner on the node gets: the payload of a job, and the variables and file names that follow from it.
 
+use protocol::sbatch::ChangedFields;
 use serde::{Deserialize, Serialize};
 
 use crate::options::{Options, split};
@@ -62,6 +63,59 @@ impl Launch {
         self.cpus.checked_div(each.unwrap_or(1)).unwrap_or(1).max(1)
     }
 
+    /// Takes over the values of a job that was updated, or retried with changes.
+    pub fn adopt(&mut self, job: &ChangedFields) {
+        self.set_limit(job.timeout_ms);
+        let number = |name: &str| self.variables.get(name).and_then(|value| value.parse::<u64>().ok());
+        let gpus = number("GPUS_ON_NODE").unwrap_or(0);
+        let of_cores = number("MEM_PER_CPU").map(|each| each.saturating_mul(self.cpus.into()));
+        let of_gpus = number("MEM_PER_GPU").map(|each| each.saturating_mul(gpus));
+        let mebibytes = number("MEM_PER_NODE").or(of_cores).or(of_gpus).unwrap_or(0);
+        let (has_other_cores, has_other_gpus) = (job.cpus != self.cpus, job.gpus != gpus);
+        if job.memory_bytes.div_ceil(1 << 20) != mebibytes
+            || (has_other_cores && of_cores.is_some())
+            || (has_other_gpus && of_gpus.is_some())
+        {
+            self.variables.retain(|name, _| !name.starts_with("MEM_PER_"));
+            self.set_count("MEM_PER_NODE", job.memory_bytes.div_ceil(1 << 20));
+        }
+        if has_other_cores {
+            self.cpus = job.cpus;
+            self.replace_count("CPUS_PER_TASK", (job.cpus / self.tasks.max(1)).max(1).into());
+        }
+        if has_other_gpus {
+            self.set_count("GPUS_ON_NODE", job.gpus);
+            self.replace_count("GPUS", job.gpus);
+            self.replace_count("GPUS_PER_NODE", job.gpus);
+            self.replace_count("GPUS_PER_TASK", job.gpus / u64::from(self.tasks.max(1)));
+        }
+        self.variables.extend(job.partition.clone().map(|names| ("JOB_PARTITION".into(), names)));
+    }
+
+    /// Sets a variable, or removes it for 0.
+    fn set_count(&mut self, name: &str, count: u64) {
+        self.variables.remove(name);
+        self.variables.extend((count > 0).then(|| (name.into(), count.to_string())));
+    }
+
+    /// The same for one that only its option sets.
+    fn replace_count(&mut self, name: &str, count: u64) {
+        if self.variables.contains_key(name) {
+            self.set_count(name, count);
+        }
+    }
+
+    /// Changes the time limit. The signal keeps its distance from it.
+    pub fn set_limit(&mut self, timeout_ms: Option<u64>) {
+        if let (Some(warning), Some(limit)) = (&mut self.warning, self.seconds) {
+            warning.before = warning.before.or(limit.checked_sub(warning.seconds));
+        }
+        self.seconds = timeout_ms.map(|ms| ms.div_ceil(1_000));
+        if let (Some(warning), Some(limit)) = (&mut self.warning, self.seconds) {
+            warning.seconds = signal_seconds(limit, warning.before.unwrap_or(0));
+        }
+    }
+
     /// The payload of a job of the class `sh`.
     pub(crate) fn payload(&self, script: &[u8]) -> Vec<u8> {
         [format!("#!understudy {RUNNER}\n# {}\n", serde_json::json!(self)).as_bytes(), script].concat()
@@ -84,6 +138,9 @@ pub struct Warning {
     pub seconds: u64,
     /// Otherwise it goes to the tasks of `srun`.
     pub is_for_script: bool,
+    /// Its distance from the time limit, once that has changed. A payload does not have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) before: Option<u64>,
 }
 
 impl Warning {
@@ -95,15 +152,15 @@ impl Warning {
             signal.trim_start_matches("SIG") == *name || signal.parse() == Ok(*number)
         };
         let (_, signal) = SIGNALS.split(' ').zip(1..).find(is_meant)?;
-        let seconds =
-            limit_seconds.checked_sub(before.unwrap_or("60").parse().ok()?).filter(|seconds| *seconds > 0);
-        let warning = Self {
-            signal,
-            seconds: seconds.unwrap_or(OVERDUE_SIGNAL_SECONDS),
-            is_for_script: receiver.contains('B'),
-        };
+        let seconds = signal_seconds(limit_seconds, before.unwrap_or("60").parse().ok()?);
+        let warning = Self { signal, seconds, is_for_script: receiver.contains('B'), before: None };
         receiver.trim_matches(['B', 'R']).is_empty().then_some(warning)
     }
+}
+
+/// The time of a signal that is to come so many seconds before the limit.
+fn signal_seconds(limit: u64, before: u64) -> u64 {
+    limit.checked_sub(before).filter(|seconds| *seconds > 0).unwrap_or(OVERDUE_SIGNAL_SECONDS)
 }
 
 /// Patterns of the files that replace standard streams.

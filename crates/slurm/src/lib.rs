@@ -25,6 +25,7 @@ pub mod sbatch;
 pub mod scontrol;
 pub mod selection;
 pub mod squeue;
+pub mod update;
 pub mod values;
 pub mod variables;
 

@@ -2,10 +2,11 @@
 
 use api_types::Job;
 use jiff::{Timestamp, ZonedDateTime};
+use protocol::sbatch::{ChangedFields, PARTITION};
 
 use crate::launch::Task;
 use crate::nodes::DEFAULT_PARTITION;
-use crate::{array, values};
+use crate::{array, request, values};
 
 /// Names of labels, beside those that are named after their option.
 pub(crate) mod label {
@@ -42,7 +43,7 @@ pub struct Record {
     pub number: u64,
     /// Its place in an array.
     pub task: Option<Task>,
-    /// The time limit in seconds. That of an admin is not in the labels.
+    /// The time limit in seconds. Before 0.8.0, a node tells that of an admin only in the job's fields.
     pub limit_seconds: Option<u64>,
     /// Whether it waits because no node has its folder.
     pub lacks_folder: bool,
@@ -76,7 +77,10 @@ impl Record {
             .zip(job.labels.get(label::POSITION))
             .filter(|_| job.retry_of.is_none() && job.batch.is_some());
         let task = labels.and_then(|(index, position)| Task::of(number, index, position));
-        let limit_seconds = job.labels.get(label::TIME).and_then(|limit| values::time_limit(limit));
+        let limit_seconds = match job.cpu {
+            Some(_) => job.timeout_ms().map(|ms| ms.div_ceil(1_000)),
+            None => job.labels.get(label::TIME).and_then(|limit| values::time_limit(limit)),
+        };
         let folder_advice = job.result.as_ref().and_then(|result| result.folder_advice.clone());
         Some(Self {
             job: Job { result: None, ..job },
@@ -133,7 +137,7 @@ impl Record {
         if self.group.is_empty() {
             return Some(self.task?.index.to_string());
         }
-        let limit = self.job.labels.get(label::AT_ONCE).map(|most| format!("%{most}"));
+        let limit = self.at_once().map(|most| format!("%{most}"));
         Some(array::ranges(&self.group) + &limit.unwrap_or_default())
     }
 
@@ -159,7 +163,70 @@ impl Record {
     }
 
     pub(crate) fn partition(&self) -> String {
-        self.label("partition", DEFAULT_PARTITION)
+        match self.job.requires.get(PARTITION) {
+            Some(names) => names.replace('|', ","),
+            None => self.label(PARTITION, DEFAULT_PARTITION),
+        }
+    }
+
+    /// Whether the node has sent the job's own values. The labels say only what `sbatch` has asked for.
+    #[must_use]
+    pub fn has_fields(&self) -> bool {
+        self.job.cpu.is_some()
+    }
+
+    /// The values that the job's variables depend on. `None` at a node that does not send them.
+    #[must_use]
+    pub fn fields(&self) -> Option<ChangedFields> {
+        Some(ChangedFields {
+            timeout_ms: self.job.timeout_ms(),
+            cpus: whole(self.job.cpu.as_ref()?).max(1).try_into().ok()?,
+            memory_bytes: self.job.memory?,
+            gpus: self.job.resources.get("gpu").map_or(0, whole),
+            partition: Some(self.partition()),
+        })
+    }
+
+    pub(crate) fn cpus(&self) -> String {
+        match &self.job.cpu {
+            Some(cores) => whole(cores).max(1).to_string(),
+            None => self.label(label::CPUS, "1"),
+        }
+    }
+
+    pub(crate) fn memory(&self) -> String {
+        match self.job.memory {
+            Some(bytes) => values::size(bytes.div_ceil(1 << 20)),
+            None => self.label(label::MEMORY, "0"),
+        }
+    }
+
+    /// The resources that were asked for each node, with the numbers that the job has now.
+    pub(crate) fn gres(&self) -> String {
+        let asked = self.label(label::GRES, "");
+        let mut items = Vec::new();
+        for item in asked.split(',').filter(|item| !item.is_empty()) {
+            let Some(asked) = request::resource(item).filter(|_| self.has_fields()) else {
+                items.push(item.to_string());
+                continue;
+            };
+            let count = self.job.resources.get(&asked.name).map_or(0, whole);
+            let model = asked.model.map(|model| format!(":{model}")).unwrap_or_default();
+            if count == u64::from(asked.count) {
+                items.push(item.to_string());
+            } else if count > 0 {
+                items.push(format!("gres:{}{model}:{count}", asked.name));
+            }
+        }
+        if items.is_empty() { "N/A".into() } else { items.join(",") }
+    }
+
+    /// How many tasks of its array may run at once.
+    fn at_once(&self) -> Option<String> {
+        if !self.has_fields() {
+            return self.job.labels.get(label::AT_ONCE).cloned();
+        }
+        Some(self.job.limits.as_ref()?.concurrency?.to_string())
     }
 
     /// Whose it is.
@@ -227,6 +294,11 @@ impl Record {
         let code = self.attempt().and_then(|attempt| u8::try_from(attempt.exit_code?).ok());
         code.unwrap_or(0).max(u8::from(!self.job.has_succeeded()))
     }
+}
+
+/// An amount, rounded up.
+fn whole(amount: &serde_json::Number) -> u64 {
+    amount.as_f64().map_or(0, |amount| amount.ceil() as u64)
 }
 
 pub(crate) fn time(time: Option<Timestamp>, now: &ZonedDateTime, default: &str) -> String {

@@ -88,14 +88,14 @@ pub(crate) struct Needs {
 }
 
 /// An item of `--gres`.
-struct Resource {
-    name: String,
-    model: Option<String>,
-    count: u32,
+pub(crate) struct Resource {
+    pub(crate) name: String,
+    pub(crate) model: Option<String>,
+    pub(crate) count: u32,
 }
 
 /// Reads `gpu:a100:2`, `gpu:2` or `gpu`.
-fn resource(text: &str) -> Option<Resource> {
+pub(crate) fn resource(text: &str) -> Option<Resource> {
     let parts: Vec<&str> = without_gres(text).split(':').collect();
     let (model, count) = match parts[1..] {
         [] => (None, 1),
@@ -386,7 +386,7 @@ fn gres_label(options: &Options) -> Option<String> {
     (!items.is_empty()).then(|| items.join(","))
 }
 
-/// Lists of jobs lack most fields, so the labels have all that `squeue` and `sacct` show.
+/// What `squeue` and `sacct` show, as it was asked for. Before 0.8.0, lists of jobs lack most fields.
 fn labels(
     options: &Options,
     launch: &Launch,

@@ -4,7 +4,7 @@ use jiff::ZonedDateTime;
 
 use crate::format::{MAX_WIDTH, printable};
 use crate::options::{Options, Syntax, split};
-use crate::record::{Cell, Details, Record, label, time};
+use crate::record::{Cell, Details, Record, time};
 use crate::selection::Selection;
 use crate::values::{duration, moment};
 use crate::{Refusal, Result};
@@ -26,7 +26,7 @@ type Column = (&'static str, isize, Cell);
 /// An abbreviation means the first that fits.
 const COLUMNS: [Column; 27] = [
     ("Account", 10, |job, _| job.label("account", "")),
-    ("AllocCPUS", 10, |job, _| job.label(label::CPUS, "1")),
+    ("AllocCPUS", 10, |job, _| job.cpus()),
     ("Comment", 14, |job, _| job.label("comment", "")),
     ("Elapsed", 10, |job, now| duration(job.seconds(now))),
     ("ElapsedRaw", 10, |job, now| job.seconds(now).to_string()),
@@ -40,14 +40,14 @@ const COLUMNS: [Column; 27] = [
             .and_then(|attempt| attempt.memory_peak_bytes)
             .map_or(String::new(), |bytes| format!("{}K", bytes >> 10))
     }),
-    ("NCPUS", 10, |job, _| job.label(label::CPUS, "1")),
+    ("NCPUS", 10, |job, _| job.cpus()),
     ("NNodes", 8, |_, _| "1".into()),
     ("NodeList", 15, |job, _| job.node("None assigned")),
     ("Partition", 10, |job, _| job.partition()),
     ("QOS", 10, |job, _| job.label("qos", "normal")),
     ("Reason", 22, |job, _| job.reason().into()),
-    ("ReqCPUS", 8, |job, _| job.label(label::CPUS, "1")),
-    ("ReqMem", 10, |job, _| job.label(label::MEMORY, "0")),
+    ("ReqCPUS", 8, |job, _| job.cpus()),
+    ("ReqMem", 10, |job, _| job.memory()),
     ("Start", 19, |job, now| time(job.start(), now, "Unknown")),
     ("State", 10, |job, _| job.state().0.into()),
     ("Submit", 19, |job, now| time(job.submitted(), now, "Unknown")),

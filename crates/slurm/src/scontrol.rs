@@ -23,7 +23,7 @@ const MAX_HOSTS: usize = 65_536;
 pub const SCONTROL: Syntax = Syntax {
     known: &["o,oneliner"],
     ignored: &["M,clusters= d,details Q,quiet"],
-    operands: "show job [ID] | show config | show hostnames [LIST] | hold ID | release ID | requeue ID",
+    operands: "show job [ID] | show config | show hostnames [LIST] | hold ID | release ID | requeue ID | update KEY=VALUE…",
     starts_program: false,
 };
 
@@ -117,11 +117,7 @@ pub fn job(job: &Record, is_one_line: bool, now: &ZonedDateTime) -> String {
         format!("RunTime={} TimeLimit={}", duration(job.seconds(now)), job.limit(0, duration)),
         format!("SubmitTime={submitted} StartTime={start} EndTime={end}"),
         format!("Partition={} NodeList={}", job.partition(), job.node("(null)")),
-        format!(
-            "NumNodes=1 NumCPUs={} MinMemoryNode={}",
-            job.label(label::CPUS, "1"),
-            job.label(label::MEMORY, "0")
-        ),
+        format!("NumNodes=1 NumCPUs={} MinMemoryNode={}", job.cpus(), job.memory()),
         format!("WorkDir={folder}"),
         format!("StdErr={}", path(&job.label("error", &output))),
         format!("StdOut={}", path(&output)),

@@ -5,7 +5,7 @@ use jiff::{SignedDuration, ZonedDateTime};
 use crate::Result;
 use crate::format::{Column, Format};
 use crate::options::{Options, Syntax};
-use crate::record::{self, Cell, Details, PENDING, RUNNING, Record, label, time};
+use crate::record::{self, Cell, Details, PENDING, RUNNING, Record, time};
 use crate::selection::Selection;
 use crate::values::short_duration;
 
@@ -41,9 +41,9 @@ const COLUMNS: [Column<Cell>; 25] = [
     ('R', "NODELIST(REASON)", |job, _| job.node(&format!("({})", job.reason()))),
     ('N', "NODELIST", |job, _| job.node("")),
     ('D', "NODES", |_, _| "1".into()),
-    ('C', "CPUS", |job, _| job.label(label::CPUS, "1")),
-    ('m', "MIN_MEMORY", |job, _| job.label(label::MEMORY, "0")),
-    ('b', "TRES_PER_NODE", |job, _| job.label(label::GRES, "N/A")),
+    ('C', "CPUS", |job, _| job.cpus()),
+    ('m', "MIN_MEMORY", |job, _| job.memory()),
+    ('b', "TRES_PER_NODE", |job, _| job.gres()),
     ('M', "TIME", |job, now| short_duration(job.seconds(now))),
     ('l', "TIME_LIMIT", |job, _| job.limit(0, short_duration)),
     ('L', "TIME_LEFT", |job, now| job.limit(job.seconds(now), short_duration)),

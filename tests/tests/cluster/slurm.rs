@@ -65,7 +65,7 @@ macro_rules! cases {
         })*
     };
 }
-cases!(arrays directives files interactive refusals requeue signals states steps variables);
+cases!(arrays directives files interactive refusals requeue signals states steps update variables);
 
 #[tokio::test]
 async fn srun_and_requeue_work_in_a_sandbox_that_hides_the_links() {

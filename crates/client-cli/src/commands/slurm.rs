@@ -10,6 +10,7 @@ mod queue;
 mod runner;
 mod step;
 mod submit;
+mod update;
 
 use std::env;
 use std::io::IsTerminal as _;

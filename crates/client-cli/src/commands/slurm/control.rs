@@ -12,7 +12,7 @@ use slurm::selection::{Id, Selection};
 use slurm::{Refusal, scontrol};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::queue::{NAMED_JOBS, UNKNOWN_JOB, find};
+use super::queue::{NAMED_JOBS, find, named, open_jobs};
 use super::runner::Running;
 use super::{about, ask, details, print, user};
 use crate::requests::client::{self, ApiClient, Client, PATIENCE, block_on, new_key};
@@ -65,30 +65,11 @@ pub(super) fn scontrol(options: &Options) -> Outcome {
             .await
         }),
         ["requeue", ..] => requeue(&Id::read_all(&words[1..])?),
+        // Names of nodes and partitions keep their case.
+        ["update", ..] => super::update::run(&options.operands[1..]),
         [] => Err(Failure::error("No command is given; see scontrol --help.")),
         _ => Err(Refusal::unsupported(&options.operands.join(" ")).into()),
     }
-}
-
-/// The jobs with these ids, each of which must exist.
-pub(super) async fn named(client: &Client, ids: &[Id]) -> Result<Vec<Record>, Failure> {
-    if ids.is_empty() {
-        return Ok(Vec::new());
-    }
-    let records = find(client, &Selection::of_ids(ids.to_vec())).await?;
-    match ids.iter().find(|id| !records.iter().any(|record| id.means(record))) {
-        Some(id) => Err(Failure::error(format!("{UNKNOWN_JOB}: {}", id.number))),
-        None => Ok(records),
-    }
-}
-
-async fn open_jobs(client: &Client, ids: &[Id]) -> Result<Vec<Record>, Failure> {
-    let mut records = named(client, ids).await?;
-    let why = records.first().map_or("No job id is given.".into(), |record| {
-        format!("Job {} has ended; `understudy retry %{}` runs it as a new job.", record.id(), record.number)
-    });
-    records.retain(|record| !record.job.has_ended());
-    if records.is_empty() { Err(Failure::error(why)) } else { Ok(records) }
 }
 
 fn show(ids: &[Id], is_one_line: bool) -> Outcome {

@@ -34,10 +34,10 @@ pub(super) async fn add(client: &Client, records: &mut [Record], details: Detail
     Ok(())
 }
 
-/// Asks once for each job or array without `--time`.
+/// Asks a node before 0.8.0 once for each job or array without `--time`.
 async fn add_limits(client: &Client, records: &mut [Record]) -> Result<(), Failure> {
     let mut asked = BTreeMap::new();
-    for record in records.iter().filter(|record| record.limit_seconds.is_none()) {
+    for record in records.iter().filter(|record| record.limit_seconds.is_none() && !record.has_fields()) {
         asked.insert(record.batch_or_id().to_string(), record.job.id.clone());
     }
     let ask = |(key, id): (String, String)| async move { (key, client.fields::<Value>(id).await) };

@@ -13,7 +13,7 @@ use slurm::request::Work;
 use slurm::selection::Id;
 
 use super::runner::Running;
-use super::{about, control, environment, step, submit};
+use super::{about, environment, queue, step, submit};
 use crate::commands::jobs::attach::{TerminalFlags, own_shell};
 use crate::commands::jobs::{enter, shell};
 use crate::requests::client::Client;
@@ -103,7 +103,7 @@ pub(super) async fn enter(client: &Client, options: &Options) -> Outcome {
         return Err(slurm::Refusal::unsupported(&format!("--{name} with --jobid")).into());
     }
     let id = Id::read(options.text("jobid").unwrap_or_default())?;
-    let mut records = control::named(client, std::slice::from_ref(&id)).await?;
+    let mut records = queue::named(client, std::slice::from_ref(&id)).await?;
     // The number of an array is also that of its first task.
     records.retain(|record| id.tasks.is_some() || record.number == id.number);
     let [record] = &records[..] else { return Err(Failure::error("--jobid must name one job.")) };
@@ -143,7 +143,8 @@ pub(super) async fn enter(client: &Client, options: &Options) -> Outcome {
 async fn launch_of(client: &Client, record: &Record, options: &Options) -> Result<Launch, Failure> {
     let answer = client.api.send(ApiRequest::get(&format!("{JOBS}/{}/payload", record.job.id))).await?;
     let payload = answer.bytes().await.map_err(about("reading the job"))?;
-    if let Some((launch, _)) = Launch::of_payload(&payload) {
+    if let Some((mut launch, _)) = Launch::of_payload(&payload) {
+        record.fields().inspect(|fields| launch.adopt(fields));
         step::count_cores(options, 1, &launch)?;
         return Ok(launch);
     }

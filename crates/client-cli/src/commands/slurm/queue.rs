@@ -8,7 +8,7 @@ use jiff::ZonedDateTime;
 use serde_json::json;
 use slurm::options::Options;
 use slurm::record::Record;
-use slurm::selection::Selection;
+use slurm::selection::{Id, Selection};
 
 use super::{about, details, print, user};
 use crate::requests::client::{Client, PAGE_ITEMS, with_query};
@@ -21,11 +21,33 @@ pub(super) const NAMED_JOBS: usize = 200;
 /// How often a selection is read if nodes fail meanwhile.
 const READINGS: usize = 4;
 /// Slurm's words, which tools look for.
-pub(super) const UNKNOWN_JOB: &str = "Invalid job id specified";
+const UNKNOWN_JOB: &str = "Invalid job id specified";
 
 /// The selected jobs, by number.
 pub(super) async fn find(client: &Client, selection: &Selection) -> Result<Vec<Record>, Failure> {
     Ok(read(client, selection).await?.records.into_values().collect())
+}
+
+/// The jobs with these ids, each of which must exist.
+pub(super) async fn named(client: &Client, ids: &[Id]) -> Result<Vec<Record>, Failure> {
+    if ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    let records = find(client, &Selection::of_ids(ids.to_vec())).await?;
+    match ids.iter().find(|id| !records.iter().any(|record| id.means(record))) {
+        Some(id) => Err(Failure::error(format!("{UNKNOWN_JOB}: {}", id.number))),
+        None => Ok(records),
+    }
+}
+
+/// The jobs with these ids that have not ended. There must be one.
+pub(super) async fn open_jobs(client: &Client, ids: &[Id]) -> Result<Vec<Record>, Failure> {
+    let mut records = named(client, ids).await?;
+    let why = records.first().map_or("No job id is given.".into(), |record| {
+        format!("Job {} has ended; `understudy retry %{}` runs it as a new job.", record.id(), record.number)
+    });
+    records.retain(|record| !record.job.has_ended());
+    if records.is_empty() { Err(Failure::error(why)) } else { Ok(records) }
 }
 
 async fn read<'a>(client: &'a Client, selection: &'a Selection) -> Result<Reading<'a>, Failure> {

@@ -14,6 +14,7 @@ use nix::libc::{SIGKILL, SIGTERM};
 use nix::sys::signal::SigSet;
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::{getgid, getuid};
+use protocol::sbatch::{FIELDS_VARIABLE, TIME_LIMIT_FILE};
 use protocol::{WarningCode, numbering};
 use serde::{Deserialize, Serialize};
 use slurm::launch::{Allocation, Launch, TASK_VARIABLE, Task};
@@ -37,6 +38,8 @@ const SCRIPT: &str = "slurm_script";
 const TAIL_BYTES: u64 = 4 << 10;
 /// The node's time limit begins before the runner does, by at most this.
 const START_DELAY: Duration = Duration::from_secs(3);
+/// Time between two looks for a changed time limit, while `--signal` is pending.
+const LIMIT_PAUSE: Duration = Duration::from_secs(1);
 
 /// What `srun` and `scontrol` know of the job around them.
 #[derive(Serialize, Deserialize)]
@@ -50,6 +53,34 @@ pub(super) struct Running {
     started: Duration,
     /// The process that stops the job by a signal to all its processes.
     supervisor: u32,
+}
+
+/// The signal before the time limit, until it is sent. Its time moves with the limit.
+pub(super) struct PendingWarning<'a> {
+    job: &'a Running,
+    signal: Option<i32>,
+}
+
+impl PendingWarning<'_> {
+    /// Its time by the [`clock`]. `None` while the job has no limit.
+    fn due_at(&self) -> Option<Duration> {
+        self.signal?;
+        let launch = self.job.present_launch();
+        let warning = launch.seconds.and(launch.warning)?;
+        Some(self.job.started.saturating_add(Duration::from_secs(warning.seconds)))
+    }
+
+    /// When [`Self::take_due`] must be asked next.
+    pub(super) fn next_look(&self) -> Option<Duration> {
+        self.signal?;
+        Some(self.due_at().unwrap_or(Duration::MAX).min(clock() + LIMIT_PAUSE))
+    }
+
+    /// Returns the signal once, when its time has come.
+    pub(super) fn take_due(&mut self) -> Option<i32> {
+        let is_due = self.due_at()? <= clock();
+        self.signal.take_if(|_| is_due)
+    }
 }
 
 impl Running {
@@ -71,7 +102,10 @@ impl Running {
         (VARIABLE.to_owned(), serde_json::to_string(&job).unwrap_or_default())
     }
 
-    fn new(launch: Launch) -> Option<Self> {
+    fn new(mut launch: Launch) -> Option<Self> {
+        if let Ok(text) = env::var(FIELDS_VARIABLE) {
+            launch.adopt(&serde_json::from_str(&text).ok()?);
+        }
         let [number, original] =
             [numbering::VARIABLE, numbering::ORIGINAL_VARIABLE].map(|name| env::var(name).ok()?.parse().ok());
         let (number, original) = (number?, original.or(number)?);
@@ -88,10 +122,23 @@ impl Running {
         })
     }
 
-    /// The time and the signal of `--signal`, if it is for this receiver.
-    pub(super) fn warning(&self, is_script: bool) -> Option<(Duration, i32)> {
-        let warning = self.allocation.launch.warning.filter(|warning| warning.is_for_script == is_script)?;
-        Some((self.started.saturating_add(Duration::from_secs(warning.seconds)), warning.signal))
+    /// The launch with the time limit that the job has now.
+    fn present_launch(&self) -> Launch {
+        let mut launch = self.allocation.launch.clone();
+        if let Ok(text) = fs::read_to_string(self.folder.join(TIME_LIMIT_FILE)) {
+            launch.set_limit(text.parse().ok());
+        }
+        launch
+    }
+
+    /// `--signal`, if it is for this receiver. A step that begins after its time does not get it.
+    pub(super) fn warning(&self, is_script: bool) -> PendingWarning<'_> {
+        let warning = self.allocation.launch.warning.filter(|warning| warning.is_for_script == is_script);
+        let mut pending = PendingWarning { job: self, signal: warning.map(|warning| warning.signal) };
+        if !is_script {
+            pending.take_due();
+        }
+        pending
     }
 
     /// The folder with which the script's `PATH` begins.
@@ -118,6 +165,7 @@ impl Running {
             .env_remove(links::SHARED_VARIABLE)
             .env_remove(MEMORY_EVENTS_VARIABLE)
             .env_remove(HOME_VARIABLE)
+            .env_remove(FIELDS_VARIABLE)
             .env_remove(CONTAINERS_VARIABLE);
         command.env("SLURM_JOB_UID", getuid().to_string()).env("SLURM_JOB_GID", getgid().to_string());
         if env::var_os("UNDERSTUDY_RESOURCE_GPU").is_some() {
@@ -173,7 +221,7 @@ impl Running {
         let mut was_stopped = false;
         loop {
             let status = script.try_wait().map_err(about("the script"))?;
-            let until = if status.is_some() { Some(Duration::ZERO) } else { warning.map(|(at, _)| at) };
+            let until = if status.is_some() { Some(Duration::ZERO) } else { warning.next_look() };
             was_stopped |= matches!(signals.next(until), Some((SIGTERM, sender)) if self.is_node(sender));
             if was_stopped && let Some(mut file) = errors.take() {
                 let notice = self.notice_of_memory(0).unwrap_or_else(|| self.notice_of_stop());
@@ -189,7 +237,7 @@ impl Running {
                 // The job fails, and programs that wait for it look at its exit code.
                 return Ok(if status.success() { ExitStatus::from_raw(SIGKILL) } else { status });
             }
-            if let Some((_, signal)) = warning.take_if(|(at, _)| *at <= clock()) {
+            if let Some(signal) = warning.take_due() {
                 send(script.id().cast_signed(), signal);
             }
         }
@@ -219,7 +267,8 @@ impl Running {
     }
 
     fn notice_of_stop(&self) -> String {
-        let (Allocation { launch, number, host, .. }, now) = (&self.allocation, ZonedDateTime::now());
+        let (Allocation { number, host, .. }, now) = (&self.allocation, ZonedDateTime::now());
+        let launch = self.present_launch();
         let is_late =
             launch.seconds.is_some_and(|limit| (clock() - self.started + START_DELAY).as_secs() >= limit);
         let (time, why) = (

@@ -78,11 +78,10 @@ pub(super) fn run(job: &Running, typed: &Options) -> Outcome {
         // The input may never end, so nobody waits for this thread.
         thread::spawn(|| copy_input(inputs));
     }
-    let warning = job.warning(false).filter(|(at, _)| *at > clock());
-    let timers = [warning, limit.map(|seconds| (clock() + Duration::from_secs(seconds), SIGKILL))];
+    let kill_at = limit.map(|seconds| clock() + Duration::from_secs(seconds));
     thread::scope(|scope| {
         step.labelled.drain(..).for_each(|stream| drop(scope.spawn(|| stream.copy())));
-        step.wait(children, &signals, timers)
+        step.wait(children, &signals, kill_at)
     })
 }
 
@@ -209,13 +208,9 @@ impl Step<'_> {
         Ok(task.into())
     }
 
-    /// Returns the highest exit code. Each timer is a time and a signal.
-    fn wait(
-        &self,
-        mut children: Vec<Child>,
-        signals: &Signals,
-        mut timers: [Option<(Duration, i32)>; 2],
-    ) -> Outcome {
+    /// Returns the highest exit code. `kill_at` is the end of the step's own time limit.
+    fn wait(&self, mut children: Vec<Child>, signals: &Signals, mut kill_at: Option<Duration>) -> Outcome {
+        let mut warning = self.job.warning(false);
         let kills =
             self.options.has("kill-on-bad-exit") && self.options.text("kill-on-bad-exit") != Some("0");
         let mut highest = 0;
@@ -234,11 +229,13 @@ impl Step<'_> {
             if kills && highest > 0 {
                 send_to_all(&children, SIGKILL);
             }
-            let caught = signals.next(timers.iter().flatten().map(|(at, _)| *at).min());
+            let caught = signals.next(warning.next_look().into_iter().chain(kill_at).min());
             // The node has signalled the tasks too, and a second TERM could interrupt a checkpoint.
             let passed_on = caught.filter(|(_, sender)| !self.job.is_node(*sender)).map(|(signal, _)| signal);
-            let due = timers.iter_mut().filter_map(|timer| Some(timer.take_if(|(at, _)| *at <= clock())?.1));
-            due.chain(passed_on).for_each(|signal| send_to_all(&children, signal));
+            let kill = kill_at.take_if(|at| *at <= clock()).map(|_| SIGKILL);
+            for signal in [warning.take_due(), kill, passed_on].into_iter().flatten() {
+                send_to_all(&children, signal);
+            }
         }
     }
 }

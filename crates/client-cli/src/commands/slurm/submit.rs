@@ -15,7 +15,7 @@ use slurm::selection::{Id, Selection};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::runner::Running;
-use super::{about, ask, control, details, environment, host, mpi, print, queue, user};
+use super::{about, ask, details, environment, host, mpi, print, queue, user};
 use crate::requests::client::{Client, PATIENCE, new_key};
 use crate::requests::routes;
 use crate::results::{ends, follow, whole_output};
@@ -113,7 +113,7 @@ fn warn(command: &str, options: &Options, all: &[Warning]) {
 
 async fn parents(client: &Client, options: &Options, name: &str) -> Result<Parents, Failure> {
     let dependencies = Dependencies::of(options)?;
-    let named = control::named(client, &dependencies.ids()).await;
+    let named = queue::named(client, &dependencies.ids()).await;
     let named = named.map_err(|failure| about("--dependency")(failure.message))?;
     let mut same_name = Vec::new();
     if dependencies.is_singleton {
@@ -191,7 +191,7 @@ async fn wait(client: &Client, submitted: &Submitted) -> Outcome {
     } else {
         client.api.wait_for_end(parse_id(&submitted.id)?, None).await?;
     }
-    let records = control::named(client, &[Id { number: submitted.number, tasks: None }]).await?;
+    let records = queue::named(client, &[Id { number: submitted.number, tasks: None }]).await?;
     // Also without a terminal, because the command fails anyway.
     if let Some(advice) = records.iter().find_map(|record| record.folder_advice.as_ref()) {
         output::print_notice(&format!("sbatch: error: {}", output::with_commands(advice)));
