@@ -121,6 +121,7 @@ fn example(body: &str) -> String {
         "PersonFields" => r#"{"role": "read", "token_sha256": "HASH"}"#,
         "InvitationFields" => r#"{"kind": "user", "user": "NAME"}"#,
         "JobIds" => r#"{"ids": ["ID"]}"#,
+        "UpdatedFields" => r#"{"timeout": "12h"}"#,
         "SecretFields" => r#"{"value": "PASSWORD"}"#,
         "WebhookFields" => r#"{"url": "https://hooks.example.org/x"}"#,
         "MessageFields" => r#"{"kind": "weather", "name": "hall", "value": 21.5}"#,

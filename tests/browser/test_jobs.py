@@ -245,6 +245,20 @@ class Still(WithOwnJobs):
         expect(page.locator("#more")).to_be_hidden()
 
 
+class TimeLimit(WithOwnJobs):
+    def test_the_page_extends_a_running_job(self):
+        waits, go_on = self.gate()
+        job = self.job(wait="0s", **self.fields(waits + "true", timeout="1h"))["id"]
+        page = self.live(self.page(), f"/jobs/{job}")
+        expect(page.locator("#limit")).to_have_text(re.compile(r"^1h, .* left$"))
+        for limit in ["2h", "3h"]:
+            page.get_by_role("button", name="Add 1 h").click()
+            expect(page.locator("#limit b")).to_have_text(limit)
+        self.assertEqual(self.api(f"/jobs/{job}")["timeout"], "3h")
+        go_on()
+        expect(page.locator("#limit")).to_have_count(0)
+
+
 class Form(WithOwnJobs):
     def test_edit_and_resubmit_keeps_and_names_what_the_form_does_not_show(self):
         unseen = {"env": {"PGHOST": "db.internal"}, "files": {"load.txt": base64.b64encode(b"from a file").decode()}, "retry": {"base": "300ms"}, "nice": 5}

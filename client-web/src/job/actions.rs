@@ -1,8 +1,11 @@
 //! The buttons on the page of a job.
 
+use ::text::exact_duration;
 use api_types::Job;
 use axum::extract::{Path, Request, State};
 use axum::http::Uri;
+use protocol::WarningCode;
+use serde::Deserialize;
 use serde_json::json;
 
 use super::path_of;
@@ -13,6 +16,28 @@ use crate::text;
 
 /// What cancelling a job does.
 pub(super) const CANCEL_TEXT: &str = "If it runs, its program is stopped. It can be retried later.";
+/// The times that the page offers to add to a limit, with their milliseconds.
+const EXTENSIONS: [(&str, u64); 3] = [("10 min", 600_000), ("1 h", 3_600_000), ("8 h", 28_800_000)];
+
+/// A button that extends the time limit.
+pub(super) struct Extension {
+    pub(super) word: &'static str,
+    /// The whole new limit, so that a form that is sent twice adds nothing.
+    pub(super) timeout: String,
+}
+
+/// The form of such a button.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NewLimit {
+    timeout: String,
+}
+
+pub(super) fn extensions(job: &Job) -> Vec<Extension> {
+    let Some(timeout_ms) = job.timeout_ms() else { return Vec::new() };
+    let longer = |(word, more_ms)| Extension { word, timeout: exact_duration(timeout_ms + more_ms) };
+    EXTENSIONS.map(longer).into()
+}
 
 /// `GET /jobs/{id}/cancel`: asks first.
 pub(crate) async fn confirm(
@@ -29,15 +54,18 @@ pub(crate) async fn confirm(
     Ok(rendered(&ConfirmPage { frame, title, text: CANCEL_TEXT.into(), back }))
 }
 
-/// `POST /jobs/{id}/cancel`, `/retry`, `/hold`, `/release`, and `/resubmit` for a retry with the jobs after it. Leads to the job in
-/// the answer.
+/// `POST /jobs/{id}/cancel`, `/retry`, `/hold`, `/release`, `/update`, and `/resubmit` for a retry with the jobs after it. Leads to
+/// the job in the answer.
 pub(crate) async fn act(
     State(api): State<Api>,
     Path((id, action)): Path<(String, String)>,
     request: Request,
 ) -> Shown {
+    if action == "update" {
+        return extend(&api, &id, request).await;
+    }
     if !matches!(action.as_str(), "cancel" | "retry" | "resubmit" | "hold" | "release") {
-        let detail = "A job can be cancelled, retried, held and released.";
+        let detail = "A job can be cancelled, retried, held, released and updated.";
         return Err(PageError::new(404, "There is no such page", detail));
     }
     let path = path_of(&id, request.uri())?;
@@ -48,4 +76,14 @@ pub(crate) async fn act(
         return frame::accepted(&api, &job, &page).await;
     }
     redirect(&page)
+}
+
+async fn extend(api: &Api, id: &str, request: Request) -> Shown {
+    let path = format!("{}/update", path_of(id, request.uri())?);
+    let NewLimit { timeout } = form::read(request).await.unwrap_or_default();
+    let job: Job = api.post(&path, None, &json!({"timeout": timeout})).await?;
+    match job.warnings.iter().find(|warning| warning.code == WarningCode::LimitNotConfirmed.name()) {
+        Some(warning) => Err(PageError::new(409, "The new limit is not confirmed", &warning.text)),
+        None => redirect(&format!("/jobs/{}", job.id)),
+    }
 }
