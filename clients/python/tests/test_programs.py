@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from conftest import eventually
 
-from understudy import Cluster, Invalid, JobFailed, NotFound
+from understudy import Cluster, ClusterWarning, Invalid, JobFailed, NotFound, Refused
 
 ODD_NAMES = ["a b", "it's", "$(touch ran)", "-n", "Größe", ""]
 
@@ -168,6 +168,21 @@ def test_the_same_key_gives_the_same_job_and_a_schedule_can_be_declared_twice(cl
     backup.remove()
     with pytest.raises(NotFound):
         backup.info()
+
+
+def test_an_open_job_is_updated(cluster):
+    with pytest.warns(ClusterWarning, match="could ever run"):
+        job = cluster.submit("sleep 600", timeout=3600, memory="900TiB", labels={"a": "1", "b": "2"}, nodes="none")
+    job.update(memory=None, nodes=None, labels={"a": None, "c": 3}, timeout=timedelta(hours=2))
+    eventually("it runs", job.running)
+    job.update(timeout="+1h30m")
+    shown = job.info()
+    assert (shown["timeout"], shown["labels"]["c"], "a" in shown["labels"]) == ("210m", "3", False)
+    with pytest.raises(Refused, match="the job is running"):
+        job.update(memory="1GiB")
+    with pytest.raises(Invalid, match="did you mean timeout"):
+        job.update(timeuot=5)
+    job.cancel()
 
 
 def test_a_job_is_found_by_its_number_and_requeued(cluster):

@@ -18,6 +18,7 @@ from . import _packages
 from ._batch import Batch
 from ._job import Job
 from ._requirements import GivenPackages
+from ._values import NODE_FIELDS, plain_field
 
 StrPath: TypeAlias = "str | os.PathLike[str]"
 #: Seconds, or a text such as `10m`.
@@ -26,9 +27,8 @@ Parent: TypeAlias = "Job[Any] | Batch[Any] | str"
 ParentEnd: TypeAlias = "Parent | tuple[Parent, Literal['succeeded', 'failed', 'unsuccessful', 'ended']]"
 Source: TypeAlias = "Parent | tuple[Parent, StrPath]"
 
-_NODE_FIELDS = ("nodes", "exclude_nodes")
 #: Fields whose names functions got as keywords in earlier versions, and still get if they take them.
-_NEWER_FIELDS = (*_NODE_FIELDS, "exclude", "packages")
+_NEWER_FIELDS = (*NODE_FIELDS, "exclude", "packages")
 
 
 class JobFields(TypedDict, total=False):
@@ -108,7 +108,7 @@ def split_keywords(program: object, given: Mapping[str, object]) -> tuple[dict[s
     for name in sorted(named & fields.keys() & of_job):
         advice = "functools.partial gives it to the function"
         warnings.warn(f"{name} is taken as a field of the job; {advice}", RuntimeWarning, stacklevel=4)
-    for name in _NODE_FIELDS:
+    for name in NODE_FIELDS:
         if takes_all and name not in named and _are_names(fields.get(name)):
             advice = "to place the job with it, submit a function without **kwargs"
             warnings.warn(f"{name} is given to the function; {advice}", RuntimeWarning, stacklevel=4)
@@ -179,42 +179,13 @@ def converted(given: Mapping[str, object]) -> dict[str, Any]:
 
 
 def _converted(name: str, value: Any) -> Any:
-    if name in ("timeout", "quiet_limit", "kill_grace", "lost_after", "delay", "run_at", "expires", "cache"):
-        return time_text(value)
-    if name in ("env", "labels", "requires"):
-        return {key: argument(one, name) for key, one in value.items()}
-    if name == "retry":
-        return {key: time_text(one) if key in ("base", "max") else one for key, one in value.items()}
-    if name in _NODE_FIELDS:
-        return [value] if isinstance(value, str) else list(value)
     if name == "workdir":
         return str(Path(value).expanduser().absolute())
     if name == "outputs":
         return [os.fspath(one) for one in ([value] if isinstance(value, (str, os.PathLike)) else value)]
     if name == "input_from":
         return _sources(value)
-    return _parents(value) if name == "after" else value
-
-
-def time_text(value: object) -> object:
-    """A duration or a time as the API takes it. A time without a zone is in that of this machine."""
-    if isinstance(value, datetime):
-        return value.astimezone().isoformat(timespec="milliseconds")
-    if isinstance(value, timedelta):
-        value = value.total_seconds()
-    if isinstance(value, (int, float)) and not isinstance(value, bool):
-        return f"{round(value * 1000)}ms"
-    return value
-
-
-def argument(value: object, what: str = "an argument of a program") -> str:
-    """The text that a program gets for a value."""
-    if isinstance(value, os.PathLike):
-        return os.fsdecode(value)
-    # The text of any other object is rarely what was meant. Numbers of NumPy have `__float__`, and so have its arrays.
-    if isinstance(value, str) or (hasattr(value, "__float__") and not hasattr(value, "__len__")):
-        return str(value)
-    raise TypeError(f"{what} must be text, a number or a path, not {type(value).__name__}")
+    return _parents(value) if name == "after" else plain_field(name, value)
 
 
 def _parents(after: Any, on: str = "succeeded") -> list[dict[str, str]]:

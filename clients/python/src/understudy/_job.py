@@ -10,19 +10,20 @@ import logging
 import os
 import pickle
 import threading
-from collections.abc import Generator
+from collections.abc import Generator, Mapping
 from concurrent.futures import Future, wait
 from pathlib import Path
 from typing import Any, TypeVar, cast
 
 from . import _files, _saving
-from ._errors import JobFailed, Refused, UnderstudyError, UnreadableResult, job_failure
+from ._errors import Invalid, JobFailed, Refused, UnderstudyError, UnreadableResult, job_failure
 from ._http import Nodes
 from ._receiving._feedback import Feedback, Finding
 from ._receiving._raised import ExceptionParts, Raised
 from ._receiving._reports import Report, recorded_output
 from ._receiving._results import unpickled
 from ._sending._pickles import RESULT_FILE
+from ._values import duration_ms, plain_field
 from ._warnings import Warner
 from ._worker._messages import Word
 
@@ -31,6 +32,14 @@ SHOWN_OUTPUT_BYTES = 2_000
 #: So much of the end of a long output is recorded.
 RECORDED_END_BYTES = 256 << 10
 END_STATES = ("succeeded", "failed", "cancelled")
+
+
+def _patch_value(name: str, value: Any) -> Any:
+    """The value of a field in a merge patch, in which `None` has a meaning."""
+    if isinstance(value, Mapping):
+        given = plain_field(name, {key: one for key, one in value.items() if one is not None})
+        return {**dict.fromkeys(value), **given}
+    return None if value is None else plain_field(name, value)
 
 
 class Job(Future[T]):
@@ -123,6 +132,25 @@ class Job(Future[T]):
     def requeue(self) -> None:
         """Stops the running attempt without counting it. The job then waits for the next one."""
         self._warner.warn_of_answers(self._nodes.json("POST", f"{self._path}/requeue"))
+
+    def update(self, **fields: Any) -> None:
+        """Changes when and where the job runs. `None` removes a field, or a member of one.
+
+        A running job takes `timeout` and `limits`; `timeout="+2h"` adds to its limit. One that waits also takes
+        `priority`, `cpu`, `memory`, `resources`, `nodes`, `exclude_nodes`, `requires` and `labels`.
+        Raises `Refused` with the type `limit-not-confirmed` if the running attempt may keep its old limit.
+        """
+        patch = {name: _patch_value(name, value) for name, value in fields.items()}
+        if isinstance(more := patch.get("timeout"), str) and more.startswith("+"):
+            limit = self._nodes.json("GET", f"{self._path}/fields").get("timeout")
+            if limit is None:
+                raise Invalid("the job has no time limit to add to", "invalid")
+            patch["timeout"] = f"{duration_ms(limit) + duration_ms(more[1:])}ms"
+        answer = self._nodes.json("POST", f"{self._path}/update", patch)
+        for warning in answer.get("warnings", []):
+            if warning["code"] == "limit-not-confirmed":
+                raise Refused(warning["text"], warning["code"])
+        self._warner.warn_of_answers(answer)
 
     def save(self, folder: str | os.PathLike[str] = ".") -> list[Path]:
         """Waits for the end, and writes the files of `outputs` to this folder. It replaces those of the same name."""

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from ._fields import argument
 from ._http import as_text
+from ._values import argument
 
 #: Replaces the shell by the command, so that no word of it is read as code.
 EXEC = 'exec "$@"\n'

@@ -9,9 +9,10 @@ from typing import Any, Generic, TypeVar
 from urllib.parse import quote, urlencode
 
 from ._errors import Invalid
-from ._fields import of_user, time_text
+from ._fields import of_user
 from ._http import Nodes
 from ._job import Job
+from ._values import time_text
 
 T = TypeVar("T")
 
