@@ -24,3 +24,11 @@ fails grep -q submitter_lacks_token schedules
 # The guest's account is shared, so a job that gets it still needs a sandbox.
 job=$(anna a 'understudy submit --require lab=sh -- true' 2>/dev/null)
 says 'does not isolate jobs' anna a "understudy why $job"
+
+# A new limit reaches the runner of the account. Nobody else finds the job, or shares its key.
+job=$(anna a 'understudy submit --timeout 1h --node c -- sleep 601')
+soon processes_of anna -f '^sleep 601'
+says 'no such job*exit 1' ben a "understudy update --timeout 2h $job"
+is updated anna b "understudy update --timeout +1h --limit-key k --limit-concurrency 1 $job"
+says '"key":*"anna:k"' anna b "understudy job $job --json"
+anna a "understudy cancel $job" >/dev/null

@@ -14,6 +14,7 @@ soon test -e began
 soon processes_of anna -f '^sleep 600'
 update a
 says 'after all nodes are updated' anna a 'understudy shell -- true'
+says 'after all nodes are updated' anna a 'understudy update --timeout 1h running'
 anna a 'understudy cancel --name cancelled --yes' >/dev/null 2>&1
 soon fails processes_of anna -f '^sleep 600'
 
@@ -39,6 +40,7 @@ soon says 'the schedules of ben together have at most' ben a "number=\$RANDOM; $
 admin a 'understudy status --verify' >/dev/null
 # The old supervisor would kill its job at the request.
 says 'it began before all nodes were updated*exit 255' anna b 'understudy enter running true'
+says 'limit-not-confirmed*exit 1' anna b 'understudy update --timeout 1h running'
 is anna anna b 'understudy shell -- id -un'
 touch go
 anna b 'understudy wait running' >/dev/null 2>&1

@@ -25,6 +25,7 @@ eventually has_cpu_time
 
 job=$(submit "echo before; touch $s/waits; until [ -e $s/end ]; do sleep 0.1; done; echo after | tee made" --output made)
 eventually test -e shared/waits
+u update --timeout 1h "$job"
 u restart n1
 touch shared/end
 u wait "$job"

@@ -101,6 +101,7 @@ mod tls;
 mod tokens;
 mod top;
 mod typed;
+mod updates;
 mod upgrade;
 mod usage;
 mod values;

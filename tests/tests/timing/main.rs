@@ -8,3 +8,4 @@ mod jobs;
 mod lost;
 mod quorum;
 mod rolling;
+mod updates;
