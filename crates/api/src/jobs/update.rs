@@ -35,7 +35,7 @@ struct Update {
 #[derive(Default)]
 struct Tally {
     changed: Vec<JobId>,
-    /// Those that have the values now, whether this call has changed them or not.
+    /// The jobs that have the requested values, whether or not this call changed them.
     met: Vec<LimitedJob>,
     skipped: WarningCounts,
     warnings: WarningCounts,

@@ -62,7 +62,7 @@ pub(super) struct PendingWarning<'a> {
 }
 
 impl PendingWarning<'_> {
-    /// Its time by the [`clock`]. `None` while the job has no limit.
+    /// When the signal is due, by the [`clock`]. `None` while the job has no limit.
     fn due_at(&self) -> Option<Duration> {
         self.signal?;
         let launch = self.job.present_launch();

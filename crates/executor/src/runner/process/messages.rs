@@ -94,7 +94,7 @@ pub(crate) enum Order {
     FileSocket,
     /// Comes with the socket for its answer. A runner before 0.8.0 kills the attempt at this order.
     Enter(Entry),
-    /// The same holds for this one.
+    /// A changed time limit. A runner before 0.8.0 kills the attempt at this order too.
     TimeLimit(NewLimit),
 }
 
