@@ -1,5 +1,7 @@
 //! Gives running attempts the time limits of their [updated](protocol::update) jobs.
 
+use std::time::Duration;
+
 use protocol::{AttemptRef, TimeLimit};
 
 use super::Executor;
@@ -19,6 +21,11 @@ impl Executor {
             && let Some(spec) = running.spec.get()
         {
             let of_class = self.shared.settings.class(&spec.class).timeout_ms;
+            // The ledger refuses a limit that has passed, but does not know those of classes.
+            let has_passed = of_class.is_some_and(|ms| running.began.elapsed() >= Duration::from_millis(ms));
+            if of_job.timeout_ms.is_none() && has_passed {
+                return;
+            }
             running.limit.set(NewLimit { of_job, timeout_ms: of_job.timeout_ms.or(of_class) });
         }
     }

@@ -328,6 +328,7 @@ async fn watch(
             () = sleep_until_some(overdue_at.into_iter().chain(stopped_at).min()) => return,
         };
         times.terminated = Some((reason, Moment::now()));
+        running.limit.strike();
         supervisor.terminate().await;
     }
 }

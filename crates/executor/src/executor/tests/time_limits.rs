@@ -80,17 +80,35 @@ fn the_grace_period_moves_with_the_limit() {
 }
 
 #[test]
-fn without_a_limit_that_of_the_class_holds() {
+fn without_a_limit_that_of_the_class_holds_unless_it_has_passed() {
     let folder = TempDir::new().unwrap();
     let command = ["sleep", "600"].map(String::from).into();
-    let class = ProgramClass { command, env: BTreeMap::new(), timeout_ms: Some(9), memory_bytes: None };
+    let class =
+        ProgramClass { command, env: BTreeMap::new(), timeout_ms: Some(FIRST_MS), memory_bytes: None };
     let fixture = Fixture::with_classes(folder.path(), [("slow".to_owned(), class)].into());
-    fixture.executor.run(&dispatch(1, JobSpec { timeout_ms: Some(HOUR_MS), ..job("slow", "") }));
-    fixture.executor.set_time_limit(attempt(1), TimeLimit { timeout_ms: None, kill_after_ms: None });
+    let none = TimeLimit { timeout_ms: None, kill_after_ms: None };
+    for number in [1, 2] {
+        fixture.executor.run(&dispatch(number, JobSpec { timeout_ms: Some(HOUR_MS), ..job("slow", "") }));
+    }
+    fixture.executor.set_time_limit(attempt(2), none);
     assert_eq!(
-        fixture.wait_for_end(attempt(1)).error.as_deref(),
-        Some("ran longer than its timeout of 9 ms")
+        fixture.wait_for_end(attempt(2)).error.as_deref(),
+        Some("ran longer than its timeout of 1500 ms")
     );
+    fixture.executor.set_time_limit(attempt(1), none);
+    assert_eq!(fixture.executor.time_limits(), []);
+}
+
+#[test]
+fn an_attempt_that_is_being_stopped_takes_no_limit() {
+    let folder = TempDir::new().unwrap();
+    let fixture = Fixture::new(folder.path());
+    let mut spec = sh("trap 'echo 1' TERM; echo $$; while :; do sleep 0.05; done");
+    (spec.extensions.kill_grace_ms, spec.extensions.quiet_limit_ms) = (Some(HOUR_MS), Some(FIRST_MS));
+    fixture.executor.run(&dispatch(1, spec));
+    fixture.printed_pids(attempt(1), 2);
+    fixture.executor.set_time_limit(attempt(1), limit(HOUR_MS));
+    assert_eq!(fixture.executor.time_limits(), []);
 }
 
 #[test]
