@@ -34,8 +34,9 @@ pub const FIELDS: [&str; 10] = [
 /// Those of them that can change while the job runs.
 pub const RUNNING_FIELDS: [&str; 2] = ["timeout", "limits"];
 /// The labels that the cluster sets, and reads again.
-pub const FIXED_LABELS: [&str; 4] =
-    [crate::schedule::LABEL, crate::schedule::STARTED_BY_LABEL, crate::pipeline::LABEL, crate::item::LABEL];
+pub const FIXED_LABELS: [&str; 3] = [crate::schedule::LABEL, crate::pipeline::LABEL, crate::item::LABEL];
+/// The beginning of further such labels.
+pub const FIXED_LABEL_PREFIX: &str = "understudy.";
 
 /// A new value for a job. It is stored in the log, so new variants are added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

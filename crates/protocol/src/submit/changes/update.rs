@@ -7,11 +7,12 @@ use alloc::vec::Vec;
 
 use serde_json::{Map, Value};
 
+use crate::LAB_HEADER;
 use crate::job::JobSpec;
 use crate::job_extensions::KeyLimits;
 use crate::limits::{RATE_PERIODS_MS, UPDATE_BYTES};
 use crate::submit::{FieldError, JobChanges, defaults, field_names, suggestion};
-use crate::update::{FIELDS, FIXED_LABELS, JobSetting, weight_bytes};
+use crate::update::{FIELDS, FIXED_LABEL_PREFIX, FIXED_LABELS, JobSetting, weight_bytes};
 
 /// Parses the changes of an update.
 ///
@@ -61,10 +62,16 @@ fn check_names(patch: &Map<String, Value>) -> Vec<FieldError> {
         };
         errors.push(FieldError::new(name.chars().take(200).collect::<String>(), detail));
     }
-    for label in FIXED_LABELS {
-        if patch.get("labels").is_some_and(|labels| labels.get(label).is_some()) {
-            errors.push(FieldError::new(format!("labels.{label}"), "is set by the cluster"));
+    let labels = patch.get("labels").and_then(Value::as_object);
+    for label in labels.into_iter().flat_map(Map::keys) {
+        if FIXED_LABELS.contains(&label.as_str()) || label.starts_with(FIXED_LABEL_PREFIX) {
+            let field = format!("labels.{}", label.chars().take(200).collect::<String>());
+            errors.push(FieldError::new(field, "is set by the cluster"));
         }
+    }
+    // It decides the account, and with that whether the job was isolated at its submission.
+    if patch.get("requires").is_some_and(|requires| requires.get(LAB_HEADER).is_some()) {
+        errors.push(FieldError::new(format!("requires.{LAB_HEADER}"), "cannot be updated"));
     }
     errors
 }
@@ -180,6 +187,9 @@ mod tests {
             (json!({"labels": "a"}), "labels"),
             (json!({"labels": {"step": null}}), "labels.step"),
             (json!({"labels": {"understudy.started_by": "anna"}}), "labels.understudy.started_by"),
+            (json!({"labels": {"understudy.chunk": "x"}}), "labels.understudy.chunk"),
+            (json!({"requires": {"lab": "sh"}}), "requires.lab"),
+            (json!({"requires": {"lab": null}}), "requires.lab"),
             (json!({"labels": {"x".repeat(UPDATE_BYTES): null}}), "body"),
             (json!({"limits": {"key": null}}), "limits.key"),
             (json!({"limits": {"concurrency": 0}}), "limits.concurrency"),
