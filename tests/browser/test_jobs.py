@@ -254,7 +254,12 @@ class TimeLimit(WithOwnJobs):
         for limit in ["2h", "3h"]:
             page.get_by_role("button", name="Add 1 h").click()
             expect(page.locator("#limit b")).to_have_text(limit)
-        self.assertEqual(self.api(f"/jobs/{job}")["timeout"], "3h")
+        stale = page.evaluate(
+            "url => fetch(url, {method: 'POST', body: new URLSearchParams({timeout: '2h'})}).then(answer => answer.status)",
+            f"/jobs/{job}/update",
+        )
+        self.assertEqual((stale, self.api(f"/jobs/{job}")["timeout"]), (409, "3h"))
+        self.refused(409)
         go_on()
         expect(page.locator("#limit")).to_have_count(0)
 

@@ -1,6 +1,6 @@
 //! The buttons on the page of a job.
 
-use ::text::exact_duration;
+use ::text::{exact_duration, parse_ms};
 use api_types::Job;
 use axum::extract::{Path, Request, State};
 use axum::http::Uri;
@@ -79,9 +79,15 @@ pub(crate) async fn act(
 }
 
 async fn extend(api: &Api, id: &str, request: Request) -> Shown {
-    let path = format!("{}/update", path_of(id, request.uri())?);
+    let path = path_of(id, request.uri())?;
     let NewLimit { timeout } = form::read(request).await.unwrap_or_default();
-    let job: Job = api.post(&path, None, &json!({"timeout": timeout})).await?;
+    let before: Job = api.get(&path).await?;
+    if parse_ms(&timeout).is_ok_and(|new_ms| before.timeout_ms().is_none_or(|old_ms| new_ms < old_ms)) {
+        let detail =
+            "It was extended after the page was loaded, so nothing was changed. Reload the job's page.";
+        return Err(PageError::new(409, "The time limit has changed", detail));
+    }
+    let job: Job = api.post(&format!("{path}/update"), None, &json!({"timeout": timeout})).await?;
     match job.warnings.iter().find(|warning| warning.code == WarningCode::LimitNotConfirmed.name()) {
         Some(warning) => Err(PageError::new(409, "The new limit is not confirmed", &warning.text)),
         None => redirect(&format!("/jobs/{}", job.id)),
