@@ -74,6 +74,11 @@ impl Ignored {
         }
     }
 
+    /// Adds a `--signal` that no time limit goes with. The job does not keep it for a later one.
+    pub(crate) fn add_lone_signal(&mut self) {
+        self.harmless.push("--signal without --time".into());
+    }
+
     /// The warnings for a terminal, which name all options.
     #[must_use]
     pub fn all(&self) -> Vec<Warning> {

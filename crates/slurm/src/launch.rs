@@ -80,7 +80,8 @@ impl Launch {
             self.set_count("MEM_PER_NODE", job.memory_bytes.div_ceil(1 << 20));
         }
         if has_other_cores {
-            self.cpus = job.cpus;
+            // The tasks share fewer cores, so that a plain `srun` still starts them.
+            self.cpus = job.cpus.max(self.tasks);
             self.replace_count("CPUS_PER_TASK", (job.cpus / self.tasks.max(1)).max(1).into());
         }
         if has_other_gpus {

@@ -1,8 +1,10 @@
 //! A job as Slurm would describe it.
 
+use std::time::Duration;
+
 use api_types::Job;
 use jiff::{Timestamp, ZonedDateTime};
-use protocol::sbatch::{ChangedFields, PARTITION};
+use protocol::sbatch::ChangedFields;
 
 use crate::launch::Task;
 use crate::nodes::DEFAULT_PARTITION;
@@ -163,10 +165,7 @@ impl Record {
     }
 
     pub(crate) fn partition(&self) -> String {
-        match self.job.requires.get(PARTITION) {
-            Some(names) => names.replace('|', ","),
-            None => self.label(PARTITION, DEFAULT_PARTITION),
-        }
+        protocol::sbatch::partition(&self.job.requires, &self.job.labels).unwrap_or(DEFAULT_PARTITION.into())
     }
 
     /// Whether the node has sent the job's own values. The labels say only what `sbatch` has asked for.
@@ -265,6 +264,14 @@ impl Record {
 
     pub(crate) fn end(&self) -> Option<Timestamp> {
         self.job.finished_at.as_ref()?.parse().ok()
+    }
+
+    /// The end, or for a running job the end of its time limit.
+    pub(crate) fn expected_end(&self) -> Option<Timestamp> {
+        if self.state() != RUNNING {
+            return self.end();
+        }
+        self.start()?.checked_add(Duration::from_secs(self.limit_seconds?)).ok()
     }
 
     pub(crate) fn seconds(&self, now: &ZonedDateTime) -> u64 {

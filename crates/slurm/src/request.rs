@@ -200,6 +200,9 @@ impl Request {
             ignored.add_of_script(options, &work.script, &origin.environment);
         }
         let mut launch = launch(options, work, origin, &needs, &tasks)?;
+        if options.has("signal") && launch.warning.is_none() {
+            ignored.add_lone_signal();
+        }
         if origin.warns_in_file && is_batch {
             launch.unseen_warnings = ignored.noticeable();
         }

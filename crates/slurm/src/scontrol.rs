@@ -99,7 +99,7 @@ pub fn job(job: &Record, is_one_line: bool, now: &ZonedDateTime) -> String {
     let output = job.label("output", default_output(job.task.is_some()));
     let task = job.task.map(|task| format!(" ArrayJobId={} ArrayTaskId={}", task.array, task.index));
     let [submitted, start, end] =
-        [job.submitted(), job.start(), job.end()].map(|at| time(at, now, "Unknown"));
+        [job.submitted(), job.start(), job.expected_end()].map(|at| time(at, now, "Unknown"));
     let mut lines = vec![
         format!("JobId={}{} JobName={}", job.number, task.unwrap_or_default(), job.name()),
         format!(

@@ -24,7 +24,7 @@ pub const SQUEUE: Syntax = Syntax {
     starts_program: false,
 };
 
-const COLUMNS: [Column<Cell>; 25] = [
+const COLUMNS: [Column<Cell>; 26] = [
     ('i', "JOBID", |job, _| job.id()),
     ('A', "JOBID", |job, _| job.number.to_string()),
     ('F', "ARRAY_JOB_ID", |job, _| job.array().to_string()),
@@ -49,6 +49,9 @@ const COLUMNS: [Column<Cell>; 25] = [
     ('L', "TIME_LEFT", |job, now| job.limit(job.seconds(now), short_duration)),
     ('V', "SUBMIT_TIME", |job, now| time(job.submitted(), now, "N/A")),
     ('S', "START_TIME", |job, now| time(job.start(), now, "N/A")),
+    ('e', "END_TIME", |job, now| {
+        time(job.expected_end(), now, if job.state() == RUNNING { "NONE" } else { "N/A" })
+    }),
     ('Z', "WORK_DIR", |job, _| job.job.workdir.clone().unwrap_or_default()),
 ];
 
@@ -70,7 +73,7 @@ fn format(options: &Options) -> Result<Format<Cell>> {
 /// What its columns need.
 pub fn details(options: &Options) -> Result<Details> {
     let format = format(options)?;
-    Ok(Details { limits: format.has_any("lL"), reasons: format.has_any("rR") })
+    Ok(Details { limits: format.has_any("lLe"), reasons: format.has_any("rR") })
 }
 
 /// What it prints.

@@ -9,9 +9,10 @@ use crate::nodes::{DEFAULT_PARTITION, header};
 use crate::options::items;
 use crate::record::Record;
 use crate::selection::Id;
-use crate::{Refusal, Result, scontrol, values};
+use crate::{Refusal, Result, sbatch, scontrol, values};
 
 const JOB_KEYS: &str = "TimeLimit, MinMemoryNode, Partition, ReqNodeList, ExcNodeList and ArrayTaskThrottle";
+const NODE_STATES: &str = "NodeName needs State=DRAIN or State=RESUME.";
 
 /// What `scontrol update` is to do.
 #[derive(Debug, PartialEq, Eq)]
@@ -86,18 +87,22 @@ impl Update {
         if pairs.iter().any(|pair| pair.is("JobId") || pair.is("Job")) {
             return JobUpdate::read(&pairs).map(Self::Jobs);
         }
-        let Some(nodes) = pairs.iter().find(|pair| pair.is("NodeName")) else {
+        let names_nodes = |pair: &Pair<'_>| pair.is("NodeName") || pair.is("Node");
+        let Some(nodes) = pairs.iter().find(|pair| names_nodes(pair)) else {
             return Err(Refusal("Only jobs and nodes can be updated; give JobId or NodeName.".into()));
         };
         let mut drains = None;
-        for pair in pairs.iter().filter(|pair| !pair.is("NodeName") && !pair.is("Reason")) {
+        for pair in pairs.iter().filter(|pair| !names_nodes(pair) && !pair.is("Reason")) {
             drains = match &*pair.value.to_lowercase() {
                 "drain" if pair.is("State") => Some(true),
                 "resume" | "undrain" if pair.is("State") => Some(false),
-                _ => return Err(Refusal::unsupported(&format!("{}={}", pair.key, pair.value))),
+                _ => {
+                    let Pair { key, value } = pair;
+                    return Err(Refusal(format!("{key}={value} is not supported. {NODE_STATES}")));
+                }
             };
         }
-        let drains = drains.ok_or_else(|| Refusal("NodeName needs State=DRAIN or State=RESUME.".into()))?;
+        let drains = drains.ok_or_else(|| Refusal(NODE_STATES.into()))?;
         Ok(Self::Nodes { list: nodes.value.clone(), drains })
     }
 }
@@ -109,6 +114,8 @@ impl TimeChange {
         match text.split_at_checked(1)? {
             ("+", more) => amount(more).map(Self::More),
             ("-", less) => amount(less).map(Self::Less),
+            // For `sbatch`, 0 means no limit. For `scontrol`, it ends the job.
+            _ if text.starts_with(|first: char| first.is_ascii_digit()) => amount(text).map(Self::To),
             _ => values::time_limit(text).map(Self::To),
         }
     }
@@ -138,11 +145,16 @@ impl JobUpdate {
                 return pair.read(|_| None);
             }
             match &*pair.key.to_lowercase() {
-                "jobid" | "job" => update.ids.extend(Id::read_all(std::slice::from_ref(&pair.value))?),
+                "jobid" | "job" => update.ids = Id::read_all(std::slice::from_ref(&pair.value))?,
                 "timelimit" => update.time = Some(pair.read(TimeChange::read)?),
                 "minmemorynode" => update.mebibytes = Some(pair.read(values::mebibytes)?),
                 "partition" => update.partition = text,
-                "reqnodelist" => update.wanted = text,
+                "reqnodelist" => {
+                    if let Some(hosts) = scontrol::hosts(&pair.value).filter(|hosts| hosts.len() > 1) {
+                        return Err(sbatch::several_nodes(pair.key, &hosts.len().to_string()));
+                    }
+                    update.wanted = text;
+                }
                 "excnodelist" => update.excluded = text,
                 "arraytaskthrottle" => update.throttle = Some(pair.read(|text| text.parse().ok())?),
                 _ => return Err(Refusal(format!("{} cannot be updated. These can: {JOB_KEYS}.", pair.key))),

@@ -6,7 +6,7 @@ job=$(sbatch --parsable --hold -t 10 --mem=100M -o seen --wrap 'echo $SLURM_MEM_
 for limit in TimeLimit=1:00:00 timelimit=+30 TimeLimit+=1:00 TimeLimit-=11 TimeLimit=-20 TimeLimit=UNLIMITED TimeLimit=1-2 TimeLimit=soon; do
   update JobId="$job" "$limit" && shown %l
 done
-update job "$job" TimeLimit 20 && shown %l
+update job "$job" TimeLimit 20 && shown '%l %e'
 update Job="$job" MinMemoryNode=200 Partition=main && shown '%m %P'
 node=$(sinfo -h -N -o %N)
 scontrol update JobId="$job" ExcNodeList="$node" 2>/dev/null; echo "$? from ExcNodeList"
@@ -19,6 +19,8 @@ scontrol release "$job"
 eventually test -s seen
 cat seen
 update JobId="$job" TimeLimit=+10 && shown %l
+echo "ends $(($(date -d "$(shown %e)" +%s) - $(date -d "$(shown %S)" +%s))) s after its start"
+scontrol show job "$job" | grep -c "EndTime=$(shown %e)"
 update JobId="$job" MinMemoryNode=300; shown %m
 scancel "$job"; ended "$job"; state "$job" timelimit,reqmem
 update JobId="$job" TimeLimit=5

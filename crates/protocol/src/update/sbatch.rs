@@ -1,5 +1,6 @@
 //! What a node tells the runner of `sbatch` about a job that may differ from its payload. The runner may be of a later release.
 
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
@@ -29,6 +30,15 @@ pub struct ChangedFields {
     pub partition: Option<String>,
 }
 
+/// The partitions of a job, as `--partition` has them. One that every node is in has only a label.
+#[must_use]
+pub fn partition(requires: &BTreeMap<String, String>, labels: &BTreeMap<String, String>) -> Option<String> {
+    match requires.get(PARTITION) {
+        Some(names) if names != "*" => Some(names.replace('|', ",")),
+        _ => labels.get(PARTITION).cloned(),
+    }
+}
+
 impl ChangedFields {
     /// `None` for a job that is as it was submitted.
     #[must_use]
@@ -37,13 +47,12 @@ impl ChangedFields {
         if !extensions.updated && extensions.original_number.is_none() {
             return None;
         }
-        let required = job.requires.get(PARTITION).map(|names| names.replace('|', ","));
         Some(Self {
             timeout_ms: job.timeout_ms,
             cpus: job.cpu_milli.div_ceil(1_000).max(1),
             memory_bytes: job.memory_bytes,
             gpus: extensions.resources.get("gpu").map_or(0, |milli| milli.div_ceil(1_000)),
-            partition: required.or_else(|| job.labels.get(PARTITION).cloned()),
+            partition: partition(&job.requires, &job.labels),
         })
     }
 
