@@ -9,13 +9,19 @@ use super::{ApiError, ApiRequest, NOTICE_AFTER};
 
 /// Longer than a node holds a retry.
 const RETRY_NOTICE_AFTER: Duration = Duration::from_secs(4);
+/// Longer than a node waits for the confirmation of a changed time limit.
+const UPDATE_NOTICE_AFTER: Duration = Duration::from_secs(6);
 /// Longer than a node expects the result of one chunk.
 const STOPPING_TIMEOUT: Duration = Duration::from_millis(KILL_GRACE_MS + 60_000);
 
 /// After what time without an answer the user is told.
 pub(super) fn notice_after(request: &ApiRequest<'_>) -> Duration {
     let path = request.path.split('?').next().unwrap_or_default();
-    if path.ends_with("/retry") || path.ends_with("/resubmit") { RETRY_NOTICE_AFTER } else { NOTICE_AFTER }
+    match path.rsplit('/').next() {
+        Some("retry" | "resubmit") => RETRY_NOTICE_AFTER,
+        Some("update") => UPDATE_NOTICE_AFTER,
+        _ => NOTICE_AFTER,
+    }
 }
 
 /// Whether the request is sent again. One that is repeated at all is repeated for as long as a `kill_grace` can take.
