@@ -372,6 +372,9 @@ objects! {
         /// How many of the last `ids` run again only because they had failed with one of the others.
         #[serde(skip_serializing_if = "is_default")]
         pub dependents: usize,
+        /// How many jobs of an update had the new values already.
+        #[serde(skip_serializing_if = "is_default")]
+        pub unchanged: usize,
         /// One for each code.
         #[serde(skip_serializing_if = "is_default")]
         pub warnings: Vec<crate::Warning>,

@@ -23,6 +23,7 @@ mod runs;
 mod schedules;
 pub(crate) mod skipped;
 mod summary;
+mod updates;
 mod views;
 mod warnings;
 mod webhooks;

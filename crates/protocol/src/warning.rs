@@ -62,6 +62,8 @@ codes! {
     RequeueLosesFiles "requeue-loses-files",
     /// The node of a running job has not confirmed its new time limit.
     LimitNotConfirmed "limit-not-confirmed",
+    /// The ephemeral node of a running job ends before the job's new time limit.
+    NodeEndsFirst "node-ends-first",
     /// An update by filter leaves out jobs that cannot have the changes.
     UpdateSkipped "update-skipped",
     /// A job of a schedule is made by hand while the previous one is open.

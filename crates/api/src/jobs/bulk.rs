@@ -275,7 +275,7 @@ pub(crate) async fn applied(
     if context.is_stopped() {
         return Err(problem::outcome_unknown(None));
     }
-    Ok(ChangedJobs { ids, next: next.map(cursor), dependents: 0, warnings: Vec::new() })
+    Ok(ChangedJobs { ids, next: next.map(cursor), ..ChangedJobs::default() })
 }
 
 /// Identifies a call: the first half stands for its idempotency key, the second for its filter.

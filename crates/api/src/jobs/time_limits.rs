@@ -8,7 +8,8 @@ use axum::extract::State;
 use axum::response::Response;
 use futures_util::future::join_all;
 use node::NodeView;
-use protocol::{AttemptRef, FailureReason, Job, JobId, NodeId, WarningCode};
+use protocol::placement_hints::Lifetime;
+use protocol::{AttemptRef, AttemptState, FailureReason, Job, JobId, NodeId, WarningCode};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -26,10 +27,12 @@ const ASK_PAUSE: Duration = Duration::from_millis(50);
 /// Longest answer. It holds 40,000 attempts.
 const ANSWER_BYTES: usize = 4 << 20;
 const TIMED_OUT: &str = "the attempt ran out of time before its node had confirmed the new limit";
+const LOST: &str =
+    "the attempt was lost before its node had confirmed the new limit; any later attempt has it";
 
 /// The limit of an attempt. `None`: it has none.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-struct AttemptLimit {
+pub(crate) struct AttemptLimit {
     job: String,
     attempt: u32,
     timeout_ms: Option<u64>,
@@ -44,10 +47,11 @@ pub(crate) struct LimitedJob {
 }
 
 /// What the ledger says of such a job.
-enum Standing {
+pub(crate) enum Standing {
     /// No attempt has an older limit.
     Settled,
-    TimedOut,
+    /// An attempt has ended without the new limit, for this reason.
+    Missed(&'static str),
     /// The node must confirm this limit.
     Running(NodeId, AttemptLimit),
 }
@@ -64,17 +68,44 @@ impl LimitedJob {
         Self { id: job.id, ended_before: job.attempts.len() - usize::from(job.current().is_some()) }
     }
 
-    fn standing(self, view: &NodeView) -> Standing {
+    pub(crate) fn standing(self, view: &NodeView) -> Standing {
         let Some(job) = view.ledger.changed_job(self.id).filter(|job| job.spec.extensions.updated) else {
             return Standing::Settled;
         };
-        let mut later = job.attempts.iter().skip(self.ended_before);
-        if later.any(|attempt| attempt.reason == Some(FailureReason::Timeout)) {
-            return Standing::TimedOut;
+        for attempt in job.attempts.iter().skip(self.ended_before) {
+            if attempt.details.is_requeued {
+                continue;
+            }
+            if attempt.reason == Some(FailureReason::Timeout) {
+                return Standing::Missed(TIMED_OUT);
+            }
+            if attempt.state == AttemptState::Lost {
+                return Standing::Missed(LOST);
+            }
         }
-        let Some(current) = job.current() else { return Standing::Settled };
+        // Scripts requeue themselves, and then set the limit of their next attempt.
+        let Some(current) = job.current().filter(|attempt| !attempt.details.is_requeued) else {
+            return Standing::Settled;
+        };
         let attempt = AttemptRef { job: self.id, attempt: current.number };
         Standing::Running(current.node, AttemptLimit::new(attempt, job.spec.timeout_ms))
+    }
+
+    /// The warning that the job's ephemeral node will not last until the limit.
+    pub(crate) fn node_ends_first(self, view: &NodeView) -> Option<Warning> {
+        let job = view.ledger.changed_job(self.id)?;
+        let attempt = job.current()?;
+        let node = view.roster.iter().find(|node| node.id == attempt.node)?;
+        let Lifetime::Left(left_ms) = node.offer.lifetime() else { return None };
+        let ran_ms = system::clock::wall_ms().saturating_sub(attempt.started_wall_ms);
+        if job.spec.timeout_ms.is_some_and(|limit_ms| limit_ms.saturating_sub(ran_ms) <= left_ms) {
+            return None;
+        }
+        let (name, left) = (view.ledger.name_of(node.id), text::exact_duration(left_ms));
+        let text = format!(
+            "the job's node {name} ends in about {left}, which stops the attempt before its time limit"
+        );
+        Some(WarningCode::NodeEndsFirst.with(text).into())
     }
 }
 
@@ -86,13 +117,13 @@ pub(crate) async fn confirm(
     mut jobs: Vec<LimitedJob>,
 ) -> Vec<Warning> {
     let deadline = Instant::now() + CONFIRM_TIMEOUT;
-    let mut warnings = Vec::new();
+    let mut warnings: Vec<Warning> = jobs.iter().filter_map(|job| job.node_ends_first(&view)).collect();
     loop {
         let mut running = Vec::new();
         for job in jobs.drain(..) {
             match job.standing(&view) {
                 Standing::Settled => {}
-                Standing::TimedOut => warnings.push(WarningCode::LimitNotConfirmed.with(TIMED_OUT).into()),
+                Standing::Missed(why) => warnings.push(WarningCode::LimitNotConfirmed.with(why).into()),
                 Standing::Running(node, limit) => running.push((job, node, limit)),
             }
         }
@@ -112,7 +143,7 @@ pub(crate) async fn confirm(
 fn unconfirmed(node: &str) -> Warning {
     let text = format!(
         "{node} has not confirmed the new time limit, so the running attempt may end at the old one. The node may be cut off, \
-         or the attempt is being stopped or began before version 0.8. Later attempts have the new limit"
+         or the attempt is being stopped, has outlasted the limit of its class or began before version 0.8. Later attempts have the new limit"
     );
     WarningCode::LimitNotConfirmed.with(text).into()
 }

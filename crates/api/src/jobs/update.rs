@@ -8,7 +8,7 @@ use axum::body::Body;
 use futures_util::future::join_all;
 use http_service::{Problem, ProblemKind, Role};
 use node::json::{self, JobDetail};
-use node_services::admission::feasibility;
+use node_services::admission::{feasibility, workdir};
 use node_services::problem;
 use protocol::submit::parse_update;
 use protocol::{JobId, JobSetting, JobSpec, JobState, Refusal, Request, WarningCode, limits, update};
@@ -121,6 +121,7 @@ impl Tally {
     }
 
     async fn answer(mut self, context: &ApiContext, update: &Update, next: Option<u64>) -> Reply {
+        let unchanged = self.met.len() - self.changed.len();
         if update.has_timeout() {
             let view = context.confirmed_view(APPLY_PATIENCE).await;
             let view = view.ok_or_else(|| problem::outcome_unknown(None))?;
@@ -130,7 +131,7 @@ impl Tally {
         }
         let changed = bulk::applied(context, self.changed.into_iter(), next).await?;
         let warnings = [self.skipped.finish(), self.warnings.finish()].concat();
-        Ok(response::json(&ChangedJobs { warnings, ..changed }))
+        Ok(response::json(&ChangedJobs { unchanged, warnings, ..changed }))
     }
 }
 
@@ -198,10 +199,11 @@ fn explained(problem: Problem, job: JobId) -> Problem {
     }
 }
 
-/// The warning of a submission, if the job needs other nodes than before and there are none.
+/// The warning of a submission, if the job needs other nodes than before, and there are none or they may have another folder.
 async fn placement_warning(context: &ApiContext, old: &JobSpec, new: &JobSpec) -> Option<Warning> {
     if feasibility::kind(old) == feasibility::kind(new) {
         return None;
     }
-    feasibility::of_one(context, new).await
+    let unsatisfiable = feasibility::of_one(context, new).await;
+    unsatisfiable.or_else(|| Some(workdir::warning_after_update(old, new)?.into()))
 }

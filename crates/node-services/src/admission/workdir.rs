@@ -214,6 +214,17 @@ fn decide(mut id: WorkdirId, candidates: &[Candidate], needs: Needs) -> Decision
     Decision { id, warns: false }
 }
 
+/// The warning that a submission was spared because it named its nodes, if an update removes them.
+#[must_use]
+pub fn warning_after_update(old: &JobSpec, new: &JobSpec) -> Option<Warning> {
+    let (old, new) = (&old.extensions, &new.extensions);
+    let id = new.workdir_id.as_ref().filter(|id| id.is_by_path)?;
+    if old.nodes.is_empty() || !new.nodes.is_empty() {
+        return None;
+    }
+    Some(warning(new.workdir.as_ref()?, &id.host))
+}
+
 fn warning(path: &str, host: &str) -> Warning {
     WarningCode::OtherFolder.with(format!(
         "no node for this job was found to have the folder {path} of the machine {host}, so it may run in another machine's folder with \
@@ -255,6 +266,24 @@ mod tests {
         }
         let holders: String = id.holders.iter().map(|holder| holder.node.as_str()).collect();
         format!("holders: {holders}, excluded: {}", id.excluded.concat())
+    }
+
+    #[test]
+    fn an_update_warns_when_it_frees_a_job_that_runs_by_path() {
+        let job = |is_by_path, nodes: &[&str]| {
+            let folder =
+                SeenFolder { machine: "a".into(), file_system: FileSystem::Local, inode: 1, kernel_stamp: 1 };
+            let mut id = WorkdirId::new("/code", "a".into(), folder);
+            id.is_by_path = is_by_path;
+            let mut job = protocol::submit::defaults("sh");
+            job.extensions.workdir = Some("/code".into());
+            job.extensions.workdir_id = Some(Arc::new(id));
+            job.extensions.nodes = nodes.iter().map(ToString::to_string).collect();
+            job
+        };
+        assert!(warning_after_update(&job(true, &["b"]), &job(true, &[])).is_some());
+        assert!(warning_after_update(&job(true, &["b"]), &job(true, &["c"])).is_none());
+        assert!(warning_after_update(&job(false, &["b"]), &job(false, &[])).is_none());
     }
 
     #[test]
