@@ -114,6 +114,12 @@ async fn waiting_jobs_are_changed_by_id_and_by_filter() {
         "{out} {errors}"
     );
     assert_refused(&cluster, &["--state", "running", "--priority", "9"], 1, "nothing was changed");
+    assert_refused(&cluster, &["--name", "nobody", "--priority", "9"], 1, "nothing was changed");
+    assert_eq!(refusal(&cluster, &["--batch", batch, "--priority", "9"]).0, Some(0), "a repetition");
+    // The running job refuses, and the next is changed all the same.
+    assert_refused(&cluster, &["--timeout", "1ms", ids[0], ids[2]], 2, ids[0]);
+    assert_eq!(client.get_job(ids[2]).await["timeout"], "1ms");
+    printed(&cluster, &["update", "--timeout", "none", ids[2]]);
     assert_eq!(printed(&cluster, &["update", batch, "--limit-concurrency", "2"]), ids.join("\n"));
     printed(&cluster, &["release", batch]);
     cluster.runner(&client, ids[1], 1).await;

@@ -116,7 +116,7 @@ impl Change {
     }
 
     pub(super) fn update(patch: Value) -> Self {
-        let none = "no open job matches that has other values";
+        let none = "the matching jobs have these values already";
         let change = Self::new(UPDATE, &JobState::OPEN, Kind::Adjust("updated".into()));
         Self { none, body: Some(patch), action: "change", ..change }
     }
@@ -162,9 +162,9 @@ impl Change {
                     _ => output::line(JobState::Cancelled.name())?,
                 },
                 Part::Id(id) => match self.named(client, *id, jobs.parts.len() == 1, &mut followers).await {
-                    Err(failure) if goes_on && failure.exit == Exit::Error => {
+                    Err(failure) if goes_on && self.may_concern_one_job(&failure) => {
                         output::print_notice(&format!("{id}: {}", failure.message));
-                        exit = Exit::Error;
+                        exit = failure.exit;
                     }
                     answer => answers.push(answer?),
                 },
@@ -174,6 +174,11 @@ impl Change {
             output::json_of(&answers, !jobs.is_list)?;
         }
         Ok(exit)
+    }
+
+    /// A value of an update can be invalid for one job, and right for the next.
+    fn may_concern_one_job(&self, failure: &Failure) -> bool {
+        failure.exit == Exit::Error || (failure.exit == Exit::Usage && self.route == UPDATE)
     }
 
     /// Changes the waiting jobs of a name together, and returns them. One by one, they would start before their turn: in the slot of a
@@ -202,7 +207,7 @@ impl Change {
         for ids in ids.chunks(QUERY_IDS) {
             let query = [("id", Some(&*ids.join(","))), ("state", Some(&*states))];
             let path = with_query(&format!("{JOBS}/{}", self.route), query);
-            changed.extend(change_in_pages(client, &path, self.body.as_ref(), false).await?);
+            changed.extend(change_in_pages(client, &path, self.body.as_ref(), false).await?.ids);
         }
         Ok(changed)
     }
@@ -276,21 +281,29 @@ impl Change {
             filter.or_states(self.states).check_batches(client).await;
         }
         // The later jobs go first, so that none starts in the slot of a cancelled one.
-        let mut ids = Vec::new();
-        for later in filter.of_open_runs() {
-            ids.extend(self.change_matching(client, &later).await?);
+        let (mut ids, mut unchanged) = (Vec::new(), 0);
+        for part in filter.of_open_runs().iter().chain([filter]) {
+            let changed = self.change_matching(client, part).await?;
+            ids.extend(changed.ids);
+            unchanged += changed.unchanged;
         }
-        ids.extend(self.change_matching(client, filter).await?);
         filter.warn_of_schedule(client).await;
+        // A script must not go on as if its jobs had more time.
+        if self.route == UPDATE && ids.is_empty() && unchanged == 0 {
+            return Err(Failure::error(
+                "nothing was changed: no job matches that you can change in this way",
+            ));
+        }
         if ids.is_empty() && !client.json {
             notes::print(self.none);
         }
         Ok(json!({ "ids": ids }))
     }
 
-    async fn change_matching(&self, client: &Client, filter: &Filter) -> Result<Vec<String>, Failure> {
+    async fn change_matching(&self, client: &Client, filter: &Filter) -> Result<ChangedJobs, Failure> {
         if self.route == REQUEUE {
-            return requeue_matching(client, &filter.or_states(self.states)).await;
+            let ids = requeue_matching(client, &filter.or_states(self.states)).await?;
+            return Ok(ChangedJobs { ids, ..ChangedJobs::default() });
         }
         let mut path = filter.path(&format!("{JOBS}/{}{}", self.route, self.query));
         if !matches!(self.kind, Kind::Adjust(_)) {
@@ -337,9 +350,9 @@ pub(super) async fn change_in_pages(
     path: &str,
     body: Option<&Value>,
     prints_ids: bool,
-) -> Result<Vec<String>, Failure> {
-    let (key, mut ids, mut after) = (client::new_key()?, Vec::new(), None);
-    let (mut confirmed, mut has_skipped) = (Ok(()), false);
+) -> Result<ChangedJobs, Failure> {
+    let (key, mut all, mut after) = (client::new_key()?, ChangedJobs::default(), None);
+    let mut confirmed = Ok(());
     loop {
         let path = with_query(path, [("after", after.as_deref())]);
         let sent = client.send(ApiRequest::post(&path, &key), body).await;
@@ -348,20 +361,16 @@ pub(super) async fn change_in_pages(
             changed.ids.iter().try_for_each(|id| output::line(id))?;
         }
         confirmed = confirmed.and(check_confirmed(&changed.warnings));
-        has_skipped |=
-            changed.warnings.iter().any(|warning| warning.code == WarningCode::UpdateSkipped.name());
         changed.warnings.retain(|warning| warning.code != WarningCode::LimitNotConfirmed.name());
         warnings::print(&changed.warnings);
-        ids.extend(changed.ids);
+        all.ids.extend(changed.ids);
+        all.unchanged += changed.unchanged;
         after = changed.next;
         if after.is_none() {
             break;
         }
     }
-    if has_skipped && ids.is_empty() {
-        return Err(Failure::error("nothing was changed"));
-    }
-    confirmed.map(|()| ids)
+    confirmed.map(|()| all)
 }
 
 /// Requeues the running jobs that match, and prints their ids. One that is refused does not keep the others running.

@@ -60,7 +60,7 @@ struct WaitingChanges {
     /// Never run on this node, in place of the old ones; '' for none (repeatable)
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     exclude_node: Option<Vec<String>>,
-    /// Header that the node must have; without a value it is removed (repeatable)
+    /// Header that the node must have; HEADER= removes it (repeatable)
     #[arg(long, value_name = "HEADER=VALUE", value_parser = pair)]
     require: Vec<(String, String)>,
     /// Priority from 0 to 9, 9 first
@@ -159,7 +159,7 @@ fn longer_limit(id: JobId, job: &Job, more_ms: u64) -> Result<String, Failure> {
     let is_refused = job.has_ended() || job.cpu.is_none();
     match job.timeout_ms() {
         None if !is_refused => {
-            Err(Failure::error(format!("{id} has no time limit to add to; nothing was changed")))
+            Err(Failure::error(format!("{id} has no time limit of its own to add to; nothing was changed")))
         }
         timeout_ms => Ok(exact_duration(timeout_ms.unwrap_or(0).saturating_add(more_ms))),
     }

@@ -154,7 +154,7 @@ async fn end(client: &Client, name: &str) -> Result<Work, Failure> {
                 delete(client, &format!("/api/v1/schedules/{}", encoded(&schedule.name))).await?;
         }
         let path = format!("/api/v1/jobs/cancel?submitter={owner}&limit={BATCH_JOBS}");
-        ended.jobs += change_in_pages(client, &path, None, false).await?.len() as u64;
+        ended.jobs += change_in_pages(client, &path, None, false).await?.ids.len() as u64;
         for secret in secrets_of(client, name).await?.items {
             ended.secrets +=
                 delete(client, &format!("/api/v1/secrets/{}?submitter={owner}", secret.name)).await?;
