@@ -7,7 +7,10 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use protocol::limits::{LIVENESS_MS, REPORT_MS};
 use protocol::why::WhyCode;
-use protocol::{Advantage, JobExtensions, JobId, JobSpec, Load, NodeId, Offer, PlacementReason, StartTime};
+use protocol::{
+    Advantage, FailureReason, JobExtensions, JobId, JobSpec, Load, NodeId, Offer, Outcome, PlacementReason,
+    StartTime,
+};
 
 const NAMES: [&str; 5] = ["nobody", "anna", "bert", "carl", "dora"];
 
@@ -76,7 +79,7 @@ fn every_choice_and_every_refusal_is_explained() {
     let unknown = explained(&scene, third);
     assert_eq!(
         (unknown.chosen, unknown.text.as_str()),
-        (None, "waits: no present node serves class quantum")
+        (None, "waits: no present node serves class quantum; known classes: echo, sleep")
     );
     assert_eq!(codes(&unknown)[0], ["class", "slots"]);
     assert!(unknown.nodes.iter().all(|node| !node.fits));
@@ -100,7 +103,7 @@ fn a_job_in_each_situation_gets_its_own_true_sentence() {
     scene.workers.get_mut(&BERT).unwrap().offer.headers.insert("env".into(), ["c".to_string()].into());
     scene.advance(REPORT_MS);
     let table = [
-        (spec("knit"), "no present node serves class knit"),
+        (spec("knit"), "no present node serves class knit; known classes: echo, sleep"),
         (spec("Echo "), "no present node serves class Echo ; did you mean echo?"),
         (requiring(&[("site", "c|d")]), "no present node that serves class echo carries the header site=c|d"),
         (requiring(&[("tpu", "*")]), "no present node that serves class echo carries any header tpu"),
@@ -165,10 +168,7 @@ fn what_only_has_to_become_free_is_named_and_changes_to_where_it_runs() {
     scene.finish(node, attempt, success("x"));
     let now = explained(&scene, waits);
     assert_eq!(now.chosen, Some(BERT));
-    assert_eq!(
-        now.text,
-        "runs on bert because only it had room when attempt 1 was given out; 2 nodes could run it"
-    );
+    assert_eq!(now.text, "runs on bert because no other node could take it when attempt 1 was given out");
     let rest: Vec<JobId> = (0..3).map(|_| scene.submit(spec("echo"))).collect();
     assert_eq!(text(&scene, rest[2]), "waits: all 4 slots of the 2 nodes that could run it are in use");
 }
@@ -185,6 +185,53 @@ fn who_is_silent_or_draining_or_leads_nobody_is_named() {
     let job = scene.ledger.job(job).unwrap();
     let leaderless = with_cluster(&scene, None, |cluster| explain(&job, &scene.ledger, cluster, 0));
     assert_eq!((leaderless.chosen, leaderless.text.as_str()), (None, "waits: the cluster has no leader now"));
+}
+
+/// The warning and the explanation of a job on anna and bert, which are idle but for `prepare`.
+fn all_said(prepare: fn(&mut Scene), job: JobSpec, has_failed_once: bool) -> String {
+    let mut scene = Scene::with_slots(&[1, 1]);
+    prepare(&mut scene);
+    scene.advance(LIVENESS_MS + REPORT_MS);
+    let warning = with_cluster(&scene, Some(NodeId(9)), |cluster| placement_warning(&job, cluster));
+    let job = scene.submit(job);
+    if has_failed_once {
+        let (node, attempt) = scene.holder(job).unwrap();
+        scene.finish(node, attempt, Outcome::failure(FailureReason::Exit, "no".into()).into());
+        scene.advance(10 * LIVENESS_MS);
+        assert_ne!(scene.holder(job).unwrap().0, node);
+    }
+    alloc::format!("{}; {}", warning.map(|warning| warning.text).unwrap_or_default(), text(&scene, job))
+}
+
+#[test]
+fn each_explanation_is_absent_where_it_would_be_false() {
+    let echo = || spec("echo");
+    let idle = all_said(|_| {}, echo(), false);
+    let retried = all_said(|_| {}, echo(), true);
+    let unknown = all_said(|_| {}, spec("knit"), false);
+    let large = all_said(|_| {}, JobSpec { cpu_milli: 99_000, ..echo() }, false);
+    let one_drains =
+        all_said(|scene| scene.workers.get_mut(&ANNA).unwrap().offer.draining = true, echo(), false);
+    let all_drain =
+        all_said(|scene| scene.workers.values_mut().for_each(|one| one.offer.draining = true), echo(), false);
+    let one_silent = all_said(|scene| scene.workers.get_mut(&BERT).unwrap().cut = true, echo(), false);
+    let one_full = all_said(|scene| _ = scene.submit(spec("echo")), echo(), false);
+    let all_full = all_said(|scene| _ = [0, 1].map(|_| scene.submit(spec("echo"))), echo(), false);
+    for (words, true_of, false_of) in [
+        ("no other node could take it", &one_full, &idle),
+        ("least busy", &idle, &one_full),
+        ("room", &idle, &retried),
+        ("only present node", &one_silent, &retried),
+        ("slots", &all_full, &all_drain),
+        ("could ever run", &unknown, &all_drain),
+        ("no node takes this job now", &all_drain, &one_drains),
+        ("draining", &all_drain, &unknown),
+        ("known classes", &unknown, &large),
+        ("asks for", &large, &all_full),
+    ] {
+        assert!(true_of.contains(words), "{words}: {true_of}");
+        assert!(!false_of.contains(words), "{words}: {false_of}");
+    }
 }
 
 #[test]
@@ -244,7 +291,7 @@ fn a_silent_member_of_which_the_leader_knows_nothing_is_named() {
         with_cluster(&scene, Some(NodeId(9)), |cluster| placement_warning(&job, cluster)).unwrap().text
     };
     let hint = "; bert is silent, and may be able to run it when it is back";
-    assert!(warning(&[]).ends_with(&alloc::format!("serves class knit{hint}")), "{}", warning(&[]));
+    assert!(warning(&[]).ends_with(&alloc::format!("known classes: echo, sleep{hint}")), "{}", warning(&[]));
     assert!(warning(&["bert"]).ends_with(hint));
     assert!(!warning(&["carl"]).contains("silent"));
 }

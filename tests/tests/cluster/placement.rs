@@ -133,7 +133,7 @@ async fn why_tells_five_situations_apart_and_then_where_it_runs() {
     assert_eq!(node["headers"]["env"], json!(["c", "python"]), "{node}");
 
     let unserved = client.submit(&json!({"class": "knit"})).await;
-    let none = "no present node serves class knit";
+    let none = "no present node serves class knit; known classes: python, sh, burn, echo, hash, sleep";
     assert_eq!(unserved["warning"], format!("no present node could ever run this job: {none}"));
     wait_for_text(&cluster, id(&unserved), &format!("waits: {none}")).await;
 

@@ -189,7 +189,7 @@ async fn a_job_that_no_present_node_could_ever_run_is_taken_with_a_warning() {
     let (app, _node) = start();
     let accepted = submit(&app, r#"{"class":"knit"}"#).await;
     assert_eq!(accepted.status, 201);
-    let warning = "no present node could ever run this job: no present node serves class knit";
+    let warning = "no present node could ever run this job: no present node serves class knit; known classes: echo, sleep";
     assert_eq!(accepted.json()["warning"], warning);
     let fine = submit(&app, r#"{"class":"echo"}"#).await.json();
     assert!(fine.get("warning").is_none(), "{fine}");

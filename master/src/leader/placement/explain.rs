@@ -283,7 +283,7 @@ fn kept_out(job: &Job, node: &NodeLoad, ledger: &Ledger) -> Option<Obstacle<'sta
     competes.then_some(Obstacle::Reserved(holder))
 }
 
-/// Returns a warning if no present node could ever run the job, however idle it were.
+/// Returns a warning if no present node would take the job, however idle it were.
 #[must_use]
 pub fn placement_warning(spec: &JobSpec, cluster: &ClusterView<'_>) -> Option<Explanation> {
     let Explanation { code, text } = explain_text::unservable_text(spec, cluster)?;
@@ -293,6 +293,9 @@ pub fn placement_warning(spec: &JobSpec, cluster: &ClusterView<'_>) -> Option<Ex
                 format!("this job waits, because {folder} does not answer on {}", (cluster.name)(node.id));
             return Some(Explanation::new(WhyCode::FolderHangs, text));
         }
+    }
+    if cluster.roster.iter().any(|node| node.alive && node.offer.draining && could_ever(spec, node)) {
+        return Some(Explanation::new(code, format!("no node takes this job now: {text}")));
     }
     Some(Explanation::new(code, format!("no present node could ever run this job: {text}")))
 }

@@ -37,6 +37,10 @@ pub(super) fn running(
         _ if cluster.policy == Policy::Multi => {
             format!("it was its turn among the {able} nodes that could run it (policy multi)")
         }
+        // The others may have been full, or have failed the job, or have led the cluster. The record does not say which.
+        Some(PlacementReason::Only | PlacementReason::OnlyWithFigures(_)) => {
+            format!("{} {when}", reason_text(reason))
+        }
         _ => format!("{} {when}; {able} nodes could run it", reason_text(reason)),
     };
     Explanation::new(WhyCode::Running, format!("runs on {name} because {because}"))
@@ -47,7 +51,9 @@ fn reason_text(reason: Option<PlacementReason>) -> String {
     match reason {
         None => "it was the least busy of those with room".to_string(),
         Some(PlacementReason::Compared(comparison)) => reason_text(Some(comparison.rule())),
-        Some(PlacementReason::Only | PlacementReason::OnlyWithFigures(_)) => "only it had room".to_string(),
+        Some(PlacementReason::Only | PlacementReason::OnlyWithFigures(_)) => {
+            "no other node could take it".to_string()
+        }
         Some(PlacementReason::LeastLoaded { candidates, .. }) => {
             format!("it was the least busy of {candidates} with room")
         }

@@ -1,5 +1,6 @@
 //! Sentences that explain where a job stands. Each is derived from the roster and the ledger alone.
 
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -21,6 +22,7 @@ use crate::ledger::Ledger;
 
 /// Most nodes that one sentence names.
 const NAMED: usize = 3;
+const NAMED_CLASSES: usize = 12;
 
 /// Returns true if the node does not get the job, whatever slots are free.
 pub(super) fn is_ruled_out(assessment: &NodeAssessment<'_>) -> bool {
@@ -222,10 +224,7 @@ fn unmet_among(spec: &JobSpec, present: &[&NodeLoad]) -> Explanation {
         if is_recodex {
             return unmet(format!("jobs of class {class} come from front ends of ReCodEx alone"));
         }
-        let same = |known: &&str| known.eq_ignore_ascii_case(class.trim());
-        let suggestion = present.iter().flat_map(|node| node.offer.served_classes()).find(same);
-        let suggestion = suggestion.map_or_else(String::new, |known| format!("; did you mean {known}?"));
-        return unmet(format!("no present node serves class {class}{suggestion}"));
+        return unmet(format!("no present node serves class {class}{}", other_classes(class, present)));
     }
     let lacking =
         |(name, wanted): &(&String, &String)| !serving.iter().any(|n| has_header(&n.offer, name, wanted));
@@ -264,6 +263,20 @@ fn unmet_among(spec: &JobSpec, present: &[&NodeLoad]) -> Explanation {
         return unmet(text);
     }
     lacking_file(spec, &serving).unwrap_or_else(|| unmet(too_small_text(spec, serving)))
+}
+
+/// The end of a sentence about an unknown class: the one that differs only in its spelling, or else those that the nodes serve.
+fn other_classes(class: &str, present: &[&NodeLoad]) -> String {
+    let known: BTreeSet<&str> = present.iter().flat_map(|node| node.offer.served_classes()).collect();
+    if let Some(same) = known.iter().find(|known| known.eq_ignore_ascii_case(class.trim())) {
+        return format!("; did you mean {same}?");
+    }
+    let mut names: Vec<&str> = known.into_iter().collect();
+    // The classes of scripts must not be cut off, because most guesses mean one of them.
+    names.sort_by_key(|name| !matches!(*name, "sh" | "python"));
+    let more = if names.len() > NAMED_CLASSES { " and others" } else { "" };
+    names.truncate(NAMED_CLASSES);
+    if names.is_empty() { String::new() } else { format!("; known classes: {}{more}", names.join(", ")) }
 }
 
 /// Says which slot or resource the nodes lack that serve the job's class.

@@ -45,23 +45,46 @@ pub(crate) fn binding_text(schedule: &Schedule) -> Option<String> {
     let job = schedule.job.as_ref()?;
     let id = WorkdirId::parse(job.get(FIELD)?.as_str()?)?;
     let path = job.get("workdir")?.as_str()?;
+    let named = |field: &str| {
+        let names = job.get(field).and_then(|names| names.as_array()).into_iter().flatten();
+        names.filter_map(|name| name.as_str()).collect::<Vec<_>>()
+    };
+    let (allowed, excluded) = (named("nodes"), named("exclude_nodes"));
     if id.is_by_path {
         let cause = format!("no node for its job has the folder {path} of {}", id.host);
         let mut text = format!("  not bound: {cause}, so it runs in any folder with this path");
-        if let Some(nodes) = job.get("nodes").and_then(|nodes| nodes.as_array()) {
-            let names: Vec<&str> = nodes.iter().filter_map(|name| name.as_str()).collect();
-            text += &format!(" on {}", names.join(", "));
+        if !allowed.is_empty() {
+            text += &format!(" on {}", allowed.join(", "));
         }
         return Some(safe(&text));
     }
-    let names: Vec<&str> = id.holders.iter().map(|holder| holder.node.as_str()).collect();
-    // The holders are only the known ones: a node cannot look into a private home folder, although the job's account can.
-    let nodes = match names.as_slice() {
-        [] => "the nodes that have it".to_string(),
-        known => format!("{} or any node that shares this folder", known.join(", ")),
-    };
-    let host = &id.host;
+    let holders: Vec<&str> = id.holders.iter().map(|holder| holder.node.as_str()).collect();
+    let (host, nodes) = (&id.host, nodes_text(&holders, &allowed, &excluded));
     Some(safe(&format!(
         "  bound to the folder {path} of {host}: it runs on {nodes}, and waits while they are down"
     )))
+}
+
+/// Where a bound job runs. The holders are only the known ones: a node cannot look into a private home folder, although the job's account can.
+fn nodes_text(holders: &[&str], allowed: &[&str], excluded: &[&str]) -> String {
+    let text = match (holders, allowed) {
+        (_, [_, ..]) if allowed.iter().all(|name| holders.contains(name)) => allowed.join(", "),
+        (_, [_, ..]) => format!("those of {} that share this folder", allowed.join(", ")),
+        ([], []) => "the nodes that have it".to_string(),
+        (known, []) => format!("{} or any node that shares this folder", known.join(", ")),
+    };
+    if excluded.is_empty() { text } else { format!("{text} except {}", excluded.join(", ")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bound_job_names_only_nodes_that_it_allows() {
+        assert_eq!(nodes_text(&["a"], &[], &[]), "a or any node that shares this folder");
+        assert_eq!(nodes_text(&["a"], &["a"], &[]), "a");
+        assert_eq!(nodes_text(&["a"], &["a", "b"], &[]), "those of a, b that share this folder");
+        assert_eq!(nodes_text(&["a"], &[], &["c"]), "a or any node that shares this folder except c");
+    }
 }
