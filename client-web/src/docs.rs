@@ -18,14 +18,16 @@ const TOPICS: [(&str, &[&str]); 4] = [
     ("Jobs", &["/api/v1/jobs", "/api/v1/failures", "/run/"]),
     ("Batches", &["/api/v1/batches", "/api/v1/pipelines"]),
     ("Schedules", &["/api/v1/schedule"]),
-    ("Cluster and logs", &["/"]),
+    (CLUSTER_TOPIC, &["/"]),
 ];
+/// The group that has a tab of its own, because all would be too much for one page.
+const CLUSTER_TOPIC: &str = "Cluster and logs";
 
 /// The query of the address.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct DocsAddress {
-    /// `requests` or `objects` shows these instead of the operations.
+    /// `cluster` shows further operations, and `requests` or `objects` show these instead.
     show: String,
 }
 
@@ -54,7 +56,7 @@ pub(crate) async fn description() -> impl IntoResponse {
 
 pub(crate) async fn page(State(api): State<Api>, Query(address): Query<DocsAddress>) -> Shown {
     let shows_objects = matches!(address.show.as_str(), "objects" | "requests");
-    let show = if shows_objects { address.show } else { String::new() };
+    let show = if shows_objects || address.show == "cluster" { address.show } else { String::new() };
     let document: Value = serde_json::from_str(OPENAPI).unwrap_or_default();
     let origin = crate::visit::Visit::current().origin;
     let operation = |route: &'static Route| {

@@ -63,7 +63,7 @@ fn values<'a>(page: &'a str, start: &'a str) -> impl Iterator<Item = &'a str> {
 #[tokio::test]
 async fn full_pages_weigh_under_100_kb_with_their_style() {
     let search = format!("/logs?q=failed+{}", "x".repeat(900));
-    let docs = ["/docs", "/docs?show=objects", "/docs?show=requests"];
+    let docs = ["/docs", "/docs?show=cluster", "/docs?show=objects", "/docs?show=requests"];
     for path in ["/cluster", "/schedules", "/logs?q=failed", &search].into_iter().chain(docs) {
         let page = get(path).await;
         let mut bytes = page.len();

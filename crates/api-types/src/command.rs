@@ -10,6 +10,8 @@ pub use python_call::PythonCall;
 
 /// The `command` of a function's job.
 const FUNCTION_COMMAND: &str = "Python function";
+/// The first line of the payload of `sbatch`.
+pub const SBATCH_FIRST_LINE: &str = "#!understudy slurm-job\n";
 /// Characters of the payload shown with a job.
 const EXCERPT_CHARS: usize = 200;
 /// The Python client begins the payload of a function with one of these lines. What follows is its own code.
@@ -38,6 +40,21 @@ pub fn command_of(spec: &JobSpec) -> Option<String> {
     let words: Vec<String> = line.into_iter().chain(args).collect();
     let text: String = words.join(" ").chars().take(EXCERPT_CHARS).collect();
     Some(text).filter(|text| !text.is_empty())
+}
+
+/// A script without what `sbatch`, a pipeline or `--each` has put before it.
+#[must_use]
+pub fn typed_script(payload: &str) -> String {
+    if let Some(rest) = payload.strip_prefix(SBATCH_FIRST_LINE) {
+        // The second line has the options.
+        return rest.split_once('\n').map_or("", |(_, script)| script).to_string();
+    }
+    let of_step =
+        payload.strip_prefix(crate::BASH_FIRST_LINE).and_then(|rest| rest.strip_prefix(crate::BASH_OPTIONS));
+    match of_step.unwrap_or(payload) {
+        script if script.starts_with("EACH") => with_values(script),
+        script => script.to_string(),
+    }
 }
 
 /// The job of a step has its item in variables of the environment.
@@ -90,6 +107,18 @@ mod tests {
             ("X='a b'; wc", "X='a b'; wc"),
         ] {
             assert_eq!(with_values(line), shown);
+        }
+    }
+
+    #[test]
+    fn a_script_is_shown_without_its_wrapper() {
+        for (payload, typed) in [
+            ("#!understudy slurm-job\n# {}\n#!/bin/sh\nmake\n", "#!/bin/sh\nmake\n"),
+            ("#!/usr/bin/env bash\nset -euo pipefail; make", "make"),
+            ("EACH='a b'; wc \"${EACH}\"\nls", "wc \"a b\"\nls"),
+            ("#!/usr/bin/env bash\n  make", "#!/usr/bin/env bash\n  make"),
+        ] {
+            assert_eq!(typed_script(payload), typed);
         }
     }
 

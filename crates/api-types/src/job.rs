@@ -1,5 +1,6 @@
 //! Jobs. Times are RFC 3339 in UTC, and nodes are named.
 
+mod curves;
 mod placement;
 
 use std::collections::BTreeMap;
@@ -8,8 +9,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Number, Value};
 
+pub use self::curves::*;
 pub use self::placement::{NodeLoad, Placement};
 use crate::is_default;
+
+/// The header with the length of a stream that a running attempt has printed so far.
+pub const PRINTED_BYTES_HEADER: &str = "x-understudy-printed-bytes";
 
 objects! {
     /// A job, and what has become of it.
@@ -130,6 +135,9 @@ objects! {
         /// With `call`, unless that has raised: a short form of its value, for people.
         #[serde(skip_serializing_if = "is_default")]
         pub returned: Option<String>,
+        /// The beginning of the line that its running program has printed last, to either stream, if its node has told.
+        #[serde(skip_serializing_if = "is_default")]
+        pub newest_line: Option<String>,
     }
 
     /// Something was done that is probably not what the user meant.

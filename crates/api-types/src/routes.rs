@@ -147,11 +147,15 @@ operations! {
         [STALE, WAIT] => 200: Job, or [Forgotten];
     /// The recorded output, or what the job has printed so far. The output of an attempt that did not decide
     /// the job, and that of `whole`, comes from its node: 404 if the node no longer has it, 503 if the node
-    /// does not answer.
+    /// does not answer. While the attempt runs, the header `x-understudy-printed-bytes` has the `from` at which `follow` continues.
     GetOutput: GET "/api/v1/jobs/{id}/output" "Read what a job has printed"
         [STREAM, ATTEMPT, STALE, FOLLOW, SKIP, RAW, TAIL, WHOLE] => 200: Bytes, or [Forgotten];
     GetStreams: GET "/api/v1/jobs/{id}/streams" "Read standard output and standard error in the order in which they were printed"
         [ATTEMPT, STALE] => 200: Streams, or [Forgotten];
+    /// Each line of standard output that is a JSON object is a point. The curves are made from the recorded output, or
+    /// by the node of a running job.
+    GetCurves: GET "/api/v1/jobs/{id}/curves" "Read the numbers in the JSON lines of a job as curves"
+        [ATTEMPT, STALE, CURVE_X, CURVE_Y, CURVE_LIMIT, POINTS] => 200: Curves, or [Forgotten];
     GetDependencies: GET "/api/v1/jobs/{id}/dependencies" "List what a job waits for, and the jobs that wait for it"
         [STALE] => 200: Dependencies, or [Forgotten];
     GetPayload: GET "/api/v1/jobs/{id}/payload" "Read the payload of a job"

@@ -51,6 +51,7 @@ fn handler(operation: Operation) -> Option<Handler> {
         GetJob => |context, call, _| job::get(context, call).boxed(),
         GetOutput => |context, call, _| job::output(context, call).boxed(),
         GetStreams => |context, call, _| job::streams::get(context, call).boxed(),
+        GetCurves => |context, call, _| job::curves::get(context, call).boxed(),
         GetDependencies => |context, call, _| job::dependencies::get(context, call).boxed(),
         GetFields => |context, call, _| job::fields(context, call).boxed(),
         ListRetries => |context, call, _| job::retries(context, call).boxed(),

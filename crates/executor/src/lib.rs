@@ -32,6 +32,7 @@ pub use os::shortage::DISK_SPACE;
 pub use os::starter;
 pub use os::usage::{MEASURED_AFTER, ProgramUsage};
 pub use output::captured::CapturedOutput;
+pub use output::ends::{OUTPUT_END_BYTES, OutputEnds};
 pub use output::{AttemptOutputs, OutputFollower};
 pub use plan::channel::ChannelKey;
 pub use plan::gpu_settings::GpuSettings;

@@ -2,6 +2,7 @@
 //! its whole output, the rest goes to a file and stays readable for a while after the end.
 
 pub(crate) mod captured;
+pub(crate) mod ends;
 pub(crate) mod forward;
 mod handover;
 pub(crate) mod head_and_tail;

@@ -108,7 +108,7 @@ const OWN_OPERATIONS: &[Operation] = {
     &[
         SubmitJob, SubmitBatch, RunPipeline, RunJob, WaitForJobs, ListJobs, SummarizeJobs, ListFailures,
         RetryJobs, CancelJobs, ResubmitJobs, HoldJobs, ReleaseJobs, SetPriorities, UpdateJobs, UpdateJob,
-        GetJob, GetOutput, GetStreams, GetDependencies, GetPayload, GetFields, ListRetries, GetFile, GetResultFiles, ListPictures,
+        GetJob, GetOutput, GetStreams, GetCurves, GetDependencies, GetPayload, GetFields, ListRetries, GetFile, GetResultFiles, ListPictures,
         ExplainJob, CancelJob, RetryJob, ResubmitJob, HoldJob, ReleaseJob, SetPriority, RequeueJob, OpenChannel, ConnectChannel,
         ListBatches, GetBatch, GetBatchSummary, ListItems, SortItems, GetBatchFiles, GetBatchTable, CancelBatch, RetryBatch, ResubmitBatch,
         CreateSchedule, ListSchedules, GetSchedule, PutSchedule, RemoveSchedule, RunSchedule, PauseSchedule, ResumeSchedule,

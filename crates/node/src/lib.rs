@@ -50,8 +50,8 @@ pub use executor::starter::{Member, NoMember};
 pub use executor::supervisor::lower_thread_priority;
 pub use executor::{
     AccountsUsage, CapturedOutput, ChannelKey, ChannelSocket, DISK_SPACE, EnterableAttempt, EntryError,
-    FolderMatch, MEASURED_AFTER, OutputFollower, SecretsKey, closed_folder, has_program, is_folder,
-    on_own_thread,
+    FolderMatch, MEASURED_AFTER, OUTPUT_END_BYTES, OutputEnds, OutputFollower, SecretsKey, closed_folder,
+    has_program, is_folder, on_own_thread,
 };
 pub use handle::{NodeContext, NodeHandle};
 pub use link_notes::LinkNotes;

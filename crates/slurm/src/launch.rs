@@ -119,7 +119,8 @@ impl Launch {
 
     /// The payload of a job of the class `sh`.
     pub(crate) fn payload(&self, script: &[u8]) -> Vec<u8> {
-        [format!("#!understudy {RUNNER}\n# {}\n", serde_json::json!(self)).as_bytes(), script].concat()
+        [format!("{}# {}\n", api_types::SBATCH_FIRST_LINE, serde_json::json!(self)).as_bytes(), script]
+            .concat()
     }
 
     /// Returns the launch and the script in a payload.

@@ -51,8 +51,9 @@ async fn work(user: &Visitor, word: &str, parent: Option<&String>) -> Work {
     assert_eq!((&large["state"], &failed["state"]), (&json!("succeeded"), &json!("failed")), "{large}");
     let running = user.may("POST", "/jobs", job("sleep 600")).await;
     let path = format!("/jobs/{}", id(&running));
-    eventually("it reports progress", async || {
-        (user.may("GET", &path, NONE).await["progress"]["text"] == word).then_some(())
+    eventually("it reports progress and a line", async || {
+        let shown = user.may("GET", &path, NONE).await;
+        (shown["progress"]["text"] == word && shown["newest_line"] == word).then_some(())
     })
     .await;
     assert_eq!(user.may("GET", &format!("{path}/output"), NONE).await, format!("{word}\n"));
@@ -207,7 +208,7 @@ async fn no_route_page_stream_or_port_shows_the_work_of_another_user() {
             let as_node = |job| read(request(visitor, job).header("x-understudy-passed-on", "1"));
             assert_eq!(as_node(&other.jobs[2]).await.0, as_node(NO_JOB).await.0, "{}", visitor.url);
         }
-        for rest in ["output?attempt=1", "output?follow=1", "streams?attempt=1"] {
+        for rest in ["output?attempt=1", "output?follow=1", "streams?attempt=1", "curves?attempt=1"] {
             let as_node = visitor
                 .request("GET", &format!("/api/v1/jobs/{}/{rest}", other.jobs[2]))
                 .header("x-understudy-passed-on", "1");

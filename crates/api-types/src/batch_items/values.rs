@@ -154,9 +154,22 @@ fn too_large(what: &str) -> String {
     format!("{what} has more than {} KiB", VALUES_BYTES >> 10)
 }
 
+/// The members of a printed line that is a JSON object. Empty for any other line.
+#[must_use]
+pub fn members_of_line(line: &[u8]) -> Vec<Cell> {
+    if !line.contains(&b'{') {
+        return Vec::new();
+    }
+    of_last_line(line).unwrap_or_default()
+}
+
+/// The lines of an output. Each state of a progress bar is one.
+pub fn printed_lines(output: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
+    output.split(|byte| matches!(byte, b'\n' | b'\r'))
+}
+
 fn of_last_line(output: &[u8]) -> Result<Vec<Cell>, String> {
-    // A progress bar ends its states with a carriage return.
-    let line = output.trim_ascii_end().rsplit(|byte| b"\n\r".contains(byte)).next().unwrap_or_default();
+    let line = printed_lines(output.trim_ascii_end()).next_back().unwrap_or_default();
     if line.len() > VALUES_BYTES {
         return if line.ends_with(b"}") { Err(too_large("the last line")) } else { Ok(Vec::new()) };
     }

@@ -62,8 +62,8 @@ pub(crate) async fn summary(context: ApiContext, call: Call) -> Reply {
         suggested_memory_bytes: alike().filter_map(|item| item.suggested_memory_bytes).max(),
         warnings: warnings(all, &record, &view),
     };
-    let shown = body.running.iter_mut().chain(body.steps.iter_mut().map(|step| &mut step.job));
-    crate::jobs::usage::add(&context, &view, shown.collect()).await;
+    crate::jobs::usage::add_to_steps(&context, &view, body.steps.iter_mut().collect(), &mut body.running)
+        .await;
     Ok(with_age(response::json(&body), Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
 }
 

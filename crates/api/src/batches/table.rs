@@ -71,8 +71,8 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
             values: row.texts(&table.values),
         });
     }
-    let jobs = table.rows.iter_mut().map(|row| &mut row.step.job);
-    crate::jobs::usage::add(&context, &view, jobs.collect()).await;
+    let steps = table.rows.iter_mut().map(|row| &mut row.step);
+    crate::jobs::usage::add_to_steps(&context, &view, steps.collect(), &mut []).await;
     Ok(with_age(response::json(&table), Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
 }
 

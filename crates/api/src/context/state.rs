@@ -64,8 +64,19 @@ pub(crate) struct Question {
     pub(crate) forgotten: u64,
 }
 
-/// The usage of a node's attempts, by `JOB.ATTEMPT`.
-pub(crate) type NodeUsage = BTreeMap<String, Usage>;
+/// What a node knows of a running attempt. Nodes before 0.8.0 send and read only the usage.
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub(crate) struct LiveAttempt {
+    #[serde(flatten)]
+    pub(crate) usage: Usage,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) line: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) values: Vec<Cell>,
+}
+
+/// The running attempts of a node, by `JOB.ATTEMPT`.
+pub(crate) type NodeUsage = BTreeMap<String, LiveAttempt>;
 
 /// Is filled by the first request that needs it.
 pub(crate) type SharedAnswer = Arc<OnceCell<Arc<NodeUsage>>>;

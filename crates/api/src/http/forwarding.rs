@@ -52,7 +52,7 @@ pub(crate) fn need_of(context: &ApiContext, operation: Operation, headers: &Head
         {
             Need::Nothing
         }
-        GetOutput | GetStreams if peers::is_forwarded(headers) => Need::Nothing,
+        GetOutput | GetStreams | GetCurves if peers::is_forwarded(headers) => Need::Nothing,
         OpenChannel | ConnectChannel if peers::is_forwarded(headers) || runs_here(context, name) => {
             Need::Nothing
         }

@@ -57,7 +57,7 @@ pub(crate) fn sign(caller: &Caller, job: &mut Value) -> Result<(), Problem> {
 /// What a request of the role `own` needs that others get answered without a ledger, and so without a look at the owner.
 pub(crate) fn need_of_own(operation: Operation, request: &Request) -> Result<Need, Problem> {
     match operation {
-        Operation::GetOutput | Operation::GetStreams => {
+        Operation::GetOutput | Operation::GetStreams | Operation::GetCurves => {
             Err(Caller::of(request.extensions()).refusal("a request between nodes", Role::Read))
         }
         // An upload asks with HEAD how much has arrived.

@@ -1,5 +1,6 @@
 //! Requests to other nodes over HTTP: forwards a request, at most once.
 
+use api_types::PRINTED_BYTES_HEADER;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::Response;
@@ -62,6 +63,7 @@ async fn send(request: ClusterRequest<'_>, http: &str) -> Reply {
     let answer = request.header(FORWARDED, "1").send().await.map_err(failed)?;
     let status = answer.status();
     let kind = answer.headers().get(header::CONTENT_TYPE).cloned();
+    let printed_bytes = answer.headers().get(PRINTED_BYTES_HEADER).cloned();
     let Some(bytes) = http_service::read_body(answer, PEER_ANSWER_BYTES).await.map_err(failed)? else {
         let detail = format!("the node at {http} answered more than {PEER_ANSWER_BYTES} bytes");
         return Err(Problem::new(ProblemKind::OutcomeUnknown, detail));
@@ -70,6 +72,9 @@ async fn send(request: ClusterRequest<'_>, http: &str) -> Reply {
     *response.status_mut() = status;
     let kind = kind.unwrap_or(HeaderValue::from_static("application/octet-stream"));
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
+    if let Some(bytes) = printed_bytes {
+        response.headers_mut().insert(PRINTED_BYTES_HEADER, bytes);
+    }
     Ok(response)
 }
 

@@ -1,5 +1,7 @@
 //! Reads one job: its state, payload, files and output, and the reason for its placement.
 
+mod attempt_output;
+pub(crate) mod curves;
 pub(crate) mod dependencies;
 mod losses;
 pub(crate) mod streams;
@@ -196,14 +198,10 @@ pub(crate) async fn output(context: ApiContext, call: Call) -> Reply {
         );
     }
     let tail = call.number("tail")?.map_or(usize::MAX, |tail| tail as usize);
-    let pick = |(stdout, stderr): (Bytes, Bytes)| {
-        let printed = if is_stderr { stderr } else { stdout };
-        raw(printed.slice(printed.len().saturating_sub(tail)..))
-    };
+    let pick = |(stdout, stderr): (Bytes, Bytes)| end_of(if is_stderr { &stderr } else { &stdout }, tail);
+    let own = |attempt| own_output(&context, AttemptRef { job: id, attempt }, is_stderr, tail);
     if is_forwarded && context.node.handle.routing.forwards() {
-        let so_far =
-            wanted.and_then(|attempt| context.node.handle.outputs.read(AttemptRef { job: id, attempt }));
-        return so_far.map(|so_far| pick((so_far.output, so_far.stderr))).ok_or_else(streams::not_kept);
+        return wanted.and_then(own).ok_or_else(attempt_output::not_kept);
     }
     let found = named(&context, &call).await?;
     let result = found.job.result.as_ref();
@@ -223,9 +221,8 @@ pub(crate) async fn output(context: ApiContext, call: Call) -> Reply {
         }
         return Ok(found.answer(response));
     }
-    let attempt_ref = AttemptRef { job: id, attempt: attempt.number };
-    if let Some(so_far) = context.node.handle.outputs.read(attempt_ref) {
-        return Ok(found.answer(pick((so_far.output, so_far.stderr))));
+    if let Some(response) = own(attempt.number) {
+        return Ok(found.answer(response));
     }
     let elsewhere = found.view.ledger.member(attempt.node).filter(|_| attempt.node != found.view.node);
     let relayed = match elsewhere {
@@ -241,9 +238,25 @@ pub(crate) async fn output(context: ApiContext, call: Call) -> Reply {
     let is_unreachable = is_running && matches!(relayed, Some(Err(_)));
     match relayed.and_then(Result::ok).filter(|response| response.status().is_success()) {
         Some(response) => Ok(response),
-        None if wanted.is_some() && !is_running => Err(streams::not_kept()),
+        None if wanted.is_some() && !is_running => Err(attempt_output::not_kept()),
         None => Ok(found.answer(no_output(is_unreachable))),
     }
+}
+
+fn end_of(printed: &Bytes, tail: usize) -> Response {
+    raw(printed.slice(printed.len().saturating_sub(tail)..))
+}
+
+/// A stream of an attempt that runs on this node, or has ended here without success.
+fn own_output(context: &ApiContext, attempt: AttemptRef, is_stderr: bool, tail: usize) -> Option<Response> {
+    let outputs = &context.node.handle.outputs;
+    let Some((printed, total_bytes)) = outputs.so_far(attempt, is_stderr) else {
+        let ended = outputs.read(attempt)?;
+        return Some(end_of(if is_stderr { &ended.stderr } else { &ended.output }, tail));
+    };
+    let mut response = end_of(&printed, tail);
+    response.headers_mut().insert(api_types::PRINTED_BYTES_HEADER, total_bytes.into());
+    Some(response)
 }
 
 /// An empty output. Without the header, a job on a node that does not answer would seem to have printed nothing.

@@ -1,11 +1,13 @@
-//! What running jobs use. Only the node that runs an attempt knows that, so it is asked when somebody looks.
+//! What running jobs use, and have printed last. Only the node that runs an attempt knows that, so it is asked when somebody looks.
+
+mod newest;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api_types::Job;
-use axum::extract::State;
+use api_types::{BatchStep, Cell, Job, chunk};
+use axum::extract::{RawQuery, State};
 use axum::response::Response;
 use futures_util::future::join_all;
 use node::{MEASURED_AFTER, NodeView, json};
@@ -14,7 +16,7 @@ use system::clock::wall_ms;
 use tokio::time::timeout;
 
 use crate::context::ApiContext;
-use crate::context::state::{NodeUsage, SharedAnswer, UsageAnswers};
+use crate::context::state::{LiveAttempt, NodeUsage, SharedAnswer, UsageAnswers};
 use crate::http::response;
 
 /// Path at which a node says what its programs use.
@@ -25,9 +27,12 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 const ANSWER_KEPT: Duration = Duration::from_secs(1);
 /// Most nodes that are asked within that time. Jobs of further ones are shown without usage.
 const ASKED_NODES: usize = 256;
-/// Most attempts in an answer, and a size that holds them.
+/// Most attempts in an answer, the first of them that have their output in it, and a size that holds them.
 const ANSWER_ATTEMPTS: usize = 4_096;
-const ANSWER_BYTES: usize = 256 * ANSWER_ATTEMPTS;
+const PRINTING_ATTEMPTS: usize = 1_024;
+const ANSWER_BYTES: usize = 256 * ANSWER_ATTEMPTS + newest::JSON_BYTES * PRINTING_ATTEMPTS;
+/// The query that asks for the output too. Nodes before 0.8.0 could not read an answer of that size.
+const WITH_OUTPUT: &str = "output=1";
 
 impl UsageAnswers {
     fn of(&mut self, node: NodeId) -> Option<SharedAnswer> {
@@ -43,15 +48,45 @@ fn key(attempt: AttemptRef) -> String {
     format!("{}.{}", attempt.job, attempt.attempt)
 }
 
-/// Gives those of the jobs that run their `usage`.
-pub(crate) async fn add(context: &ApiContext, view: &NodeView, jobs: Vec<&mut Job>) {
+/// Gives those of the jobs that run their `usage` and `newest_line`. Returns their newest values, by id.
+pub(crate) async fn add(
+    context: &ApiContext,
+    view: &NodeView,
+    jobs: Vec<&mut Job>,
+) -> BTreeMap<String, Vec<Cell>> {
     let running = jobs.into_iter().filter_map(|job| Some((measured_attempt(view, job)?, job)));
     let running: Vec<_> = running.collect();
     let nodes: BTreeSet<NodeId> = running.iter().map(|((node, _), _)| *node).collect();
-    let answers = join_all(nodes.iter().map(|node| of_node(context, view, *node))).await;
+    let wanted: BTreeSet<AttemptRef> = running.iter().map(|((_, attempt), _)| *attempt).collect();
+    let answers = join_all(nodes.iter().map(|node| of_node(context, view, *node, &wanted))).await;
     let answers: BTreeMap<NodeId, _> = nodes.into_iter().zip(answers).collect();
+    let mut values = BTreeMap::new();
     for ((node, attempt), job) in running {
-        job.usage = answers.get(&node).and_then(|answer| answer.as_ref()?.get(&key(attempt)).cloned());
+        let Some(live) = answers.get(&node).and_then(|answer| answer.as_ref()?.get(&key(attempt))) else {
+            continue;
+        };
+        job.usage = Some(live.usage.clone());
+        // A chunk prints the records of its ended items, and all its items have its id.
+        if view.ledger.spec(attempt.job).is_some_and(|spec| spec.labels.contains_key(chunk::LABEL)) {
+            continue;
+        }
+        job.newest_line.clone_from(&live.line);
+        values.insert(job.id.clone(), live.values.clone());
+    }
+    values
+}
+
+/// The same for the steps of a batch, which get their `newest_values`, and for further jobs.
+pub(crate) async fn add_to_steps(
+    context: &ApiContext,
+    view: &NodeView,
+    mut steps: Vec<&mut BatchStep>,
+    further: &mut [Job],
+) {
+    let jobs = steps.iter_mut().map(|step| &mut step.job).chain(further);
+    let mut values = add(context, view, jobs.collect()).await;
+    for step in steps {
+        step.newest_values = values.remove(&step.job.id).unwrap_or_default();
     }
 }
 
@@ -65,9 +100,15 @@ fn measured_attempt(view: &NodeView, shown: &Job) -> Option<(NodeId, AttemptRef)
     (age >= MEASURED_AFTER).then_some((current.node, AttemptRef { job: id, attempt: current.number }))
 }
 
-async fn of_node(context: &ApiContext, view: &NodeView, node: NodeId) -> Option<Arc<NodeUsage>> {
+/// Another node tells of all its attempts, because its answer is used again. This one reads only the output of the `wanted` ones.
+async fn of_node(
+    context: &ApiContext,
+    view: &NodeView,
+    node: NodeId,
+    wanted: &BTreeSet<AttemptRef>,
+) -> Option<Arc<NodeUsage>> {
     if node == view.node {
-        return Some(Arc::new(own(context)));
+        return Some(Arc::new(own(context, |attempt| wanted.contains(&attempt))));
     }
     if view.roster.iter().any(|load| load.id == node && !load.alive) {
         return None;
@@ -82,17 +123,38 @@ async fn of_node(context: &ApiContext, view: &NodeView, node: NodeId) -> Option<
 
 /// `None` also for a node before 0.4.0, which lacks the path.
 async fn ask(context: &ApiContext, http: &str) -> Option<NodeUsage> {
-    let answer =
-        context.state.client.get(format!("{http}{PATH}")).send().await.ok()?.error_for_status().ok()?;
+    let answer = context
+        .state
+        .client
+        .get(format!("{http}{PATH}?{WITH_OUTPUT}"))
+        .send()
+        .await
+        .ok()?
+        .error_for_status()
+        .ok()?;
     serde_json::from_slice(&http_service::read_body(answer, ANSWER_BYTES).await.ok()??).ok()
 }
 
-fn own(context: &ApiContext) -> NodeUsage {
-    let all = context.node.handle.outputs.usage().into_iter().take(ANSWER_ATTEMPTS);
-    all.map(|(attempt, usage)| (key(attempt), json::usage(usage))).collect()
+fn own(context: &ApiContext, with_output: impl Fn(AttemptRef) -> bool) -> NodeUsage {
+    let outputs = &context.node.handle.outputs;
+    let (mut all, mut printing) = (NodeUsage::new(), 0);
+    for (attempt, usage) in outputs.usage().into_iter().take(ANSWER_ATTEMPTS) {
+        let mut live = LiveAttempt { usage: json::usage(usage), ..LiveAttempt::default() };
+        if printing < PRINTING_ATTEMPTS
+            && with_output(attempt)
+            && let Some(ends) = outputs.ends(attempt)
+        {
+            printing += 1;
+            live.line = newest::line(&ends);
+            live.values = newest::values(&ends);
+        }
+        all.insert(key(attempt), live);
+    }
+    all
 }
 
 /// `GET /internal/v1/usage`.
-pub(crate) async fn get(State(context): State<ApiContext>) -> Response {
-    response::json(&own(&context))
+pub(crate) async fn get(State(context): State<ApiContext>, RawQuery(query): RawQuery) -> Response {
+    let with_output = query.as_deref() == Some(WITH_OUTPUT);
+    response::json(&own(&context, |_| with_output))
 }

@@ -121,6 +121,16 @@ impl HeadAndTail {
         (from + piece.len() as u64, piece.freeze())
     }
 
+    /// Returns the last bytes. `max_bytes` must not exceed the last part.
+    pub(crate) fn last(&self, max_bytes: usize) -> Bytes {
+        let of_tail = self.tail.len().min(max_bytes);
+        let of_head = self.head.len().min(max_bytes - of_tail);
+        let mut last = BytesMut::with_capacity(of_head + of_tail);
+        last.extend_from_slice(&self.head[self.head.len() - of_head..]);
+        self.copy_tail(self.tail.len() - of_tail..self.tail.len(), &mut last);
+        last.freeze()
+    }
+
     /// Appends a range of the last part. Copies slices: an iterator over the bytes takes many times as long.
     fn copy_tail(&self, range: Range<usize>, to: &mut BytesMut) {
         let (first, second) = self.tail.as_slices();

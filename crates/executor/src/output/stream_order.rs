@@ -30,6 +30,11 @@ impl StreamOrder {
         }
     }
 
+    /// Whether standard error was written last, if standard output has this length.
+    pub(crate) fn is_stderr_newer(&self, output_bytes: u64) -> bool {
+        self.runs.back().is_some_and(|(at, _)| *at == output_bytes)
+    }
+
     /// The runs that have a part of the last `kept_bytes` of standard error.
     pub(crate) fn runs(&self, kept_bytes: u64) -> Vec<StderrRun> {
         let mut later_bytes = 0;

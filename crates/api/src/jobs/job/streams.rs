@@ -1,78 +1,17 @@
-//! `GET /jobs/{id}/streams`: standard output and standard error of one attempt in their order. The result of a job has them of the
-//! attempt that decided; of any other attempt only its node has them.
+//! `GET /jobs/{id}/streams`: standard output and standard error of one attempt in their order.
 
 use api_types::{StreamPart, Streams};
-use axum::http::header;
-use axum::response::IntoResponse as _;
-use http_service::{Problem, ProblemKind};
 use node::CapturedOutput;
 use protocol::limits::{OUTPUT_HEAD_BYTES, STDERR_TAIL_BYTES};
-use protocol::{AttemptRef, Member};
 
-use super::{decides, named};
+use super::attempt_output;
 use crate::context::ApiContext;
 use crate::http::call::Call;
-use crate::http::response::Reply;
-use crate::http::{peers, response};
-use crate::limits::{STREAMS_ANSWER_BYTES, STREAMS_PATIENCE};
+use crate::http::response::{self, Reply};
 
 pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
-    let wanted = call.number("attempt")?.map(|number| number as u32);
-    if let Some(attempt) = wanted.filter(|_| peers::is_forwarded(call.headers())) {
-        return own(&context, AttemptRef { job: call.id()?, attempt });
-    }
-    let found = named(&context, &call).await?;
-    let job = &found.job;
-    let deciding = job.attempts.iter().rev().find(|attempt| attempt.state.name() == job.state.name());
-    let attempt = match wanted {
-        Some(number) => {
-            let attempt = job.attempts.iter().find(|attempt| attempt.number == number);
-            Some(attempt.ok_or_else(|| Problem::new(ProblemKind::NotFound, "the job has no such attempt"))?)
-        }
-        None => deciding.filter(|_| job.result.is_some()).or(job.attempts.last()),
-    };
-    // A job without attempts can have the result of an earlier one.
-    let recorded = job.result.as_deref().filter(|_| attempt.is_none_or(|one| decides(job, one.number)));
-    let response = match (attempt, recorded) {
-        (Some(attempt), None) => {
-            let wanted = AttemptRef { job: job.id, attempt: attempt.number };
-            match found.view.ledger.member(attempt.node).filter(|_| attempt.node != found.view.node) {
-                Some(member) => from_peer(&context, member, wanted).await?,
-                None => own(&context, wanted)?,
-            }
-        }
-        (attempt, recorded) => {
-            let output = recorded.map(CapturedOutput::from).unwrap_or_default();
-            response::json(&streams(attempt.map(|attempt| attempt.number), &output))
-        }
-    };
-    Ok(found.answer(response))
-}
-
-pub(super) fn not_kept() -> Problem {
-    Problem::new(ProblemKind::NotFound, "the output of this attempt was not kept")
-}
-
-fn own(context: &ApiContext, attempt: AttemptRef) -> Reply {
-    let output = context.node.handle.outputs.read(attempt).ok_or_else(not_kept)?;
-    Ok(response::json(&streams(Some(attempt.attempt), &output)))
-}
-
-async fn from_peer(context: &ApiContext, member: &Member, AttemptRef { job, attempt }: AttemptRef) -> Reply {
-    let path = format!("/api/v1/jobs/{job}/streams?attempt={attempt}");
-    let ask = async {
-        let answer = peers::follow(context, &member.http, &path).await.ok()?;
-        match answer.status().as_u16() {
-            200 => http_service::read_body(answer, STREAMS_ANSWER_BYTES).await.ok()?.map(Ok),
-            404 => Some(Err(not_kept())),
-            _ => None,
-        }
-    };
-    let Ok(Some(body)) = tokio::time::timeout(STREAMS_PATIENCE, ask).await else {
-        let detail = format!("only {} can have the output of this attempt, and does not answer", member.name);
-        return Err(Problem::new(ProblemKind::OutcomeUnknown, detail));
-    };
-    Ok(([(header::CONTENT_TYPE, "application/json")], body?).into_response())
+    let answer = async |attempt, output| Ok(response::json(&streams(attempt, &output)));
+    attempt_output::answer(&context, &call, "streams?", answer).await
 }
 
 fn streams(attempt: Option<u32>, captured: &CapturedOutput) -> Streams {
