@@ -1,5 +1,6 @@
 //! The items, streams and files of jobs.
 
+pub(crate) mod causes;
 pub(crate) mod chunks;
 pub mod download;
 pub(crate) mod ends;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use api_types::Job;
+use api_types::{Job, PRINTED_BYTES_HEADER};
 use futures_util::StreamExt as _;
 use http_service::{ApiError, ApiRequest};
 use protocol::JobId;
@@ -16,6 +16,8 @@ use crate::terminal::output;
 
 /// Pause before a broken stream goes on.
 const PAUSE: Duration = Duration::from_millis(200);
+/// The header with the whole length of a recorded output whose middle is missing.
+const TRUNCATED_HEADER: &str = "x-understudy-truncated-from";
 
 /// One stream of a job.
 #[derive(Clone, Copy, Debug)]
@@ -26,12 +28,14 @@ pub(crate) struct Stream {
     pub(crate) attempt: Option<u32>,
     /// Whether to wait for more until the job has ended.
     pub(crate) follows: bool,
+    /// Of what is there already, only so many lines of the end.
+    pub(crate) tail: Option<usize>,
 }
 
 /// Prints a running job's output until the job has ended, with standard output and standard error kept apart.
-pub(crate) async fn both_streams(client: &Client, job: JobId) -> Result<(), Failure> {
+pub(crate) async fn both_streams(client: &Client, job: JobId, tail: Option<usize>) -> Result<(), Failure> {
     crate::terminal::interrupt::waits_for(&[job]);
-    let stream = |is_stderr| Stream { job, is_stderr, attempt: None, follows: true };
+    let stream = |is_stderr| Stream { job, is_stderr, attempt: None, follows: true, tail };
     let printed = tokio::join!(
         stream(false).print(client, output::bytes),
         stream(true).print_as(client, output::error_bytes, true)
@@ -56,6 +60,12 @@ impl Stream {
         mut is_raw: bool,
     ) -> Result<(), Failure> {
         let mut printed = None;
+        if let Some(lines) = self.tail {
+            printed = Some(self.print_end(client, print, lines).await?);
+            if !self.follows {
+                return Ok(());
+            }
+        }
         loop {
             let path = self.path(printed, is_raw);
             let request = ApiRequest::get(&path).without_timeout();
@@ -68,13 +78,8 @@ impl Stream {
                 }
                 response => response?,
             };
-            if response.headers().contains_key("x-understudy-unreachable") {
-                return Err(Failure::error(
-                    "cannot read the output: the node that runs the job does not answer",
-                ));
-            }
-            let total_bytes = response.headers().get("x-understudy-truncated-from");
-            if let Some(total_bytes) = total_bytes.and_then(|bytes| bytes.to_str().ok()) {
+            check_reached(&response)?;
+            if let Some(total_bytes) = number_in(&response, TRUNCATED_HEADER) {
                 output::print_notice(&format!("the middle of {total_bytes} bytes of output is missing"));
             }
             let (mut chunks, printed) = (response.bytes_stream(), printed.get_or_insert(0));
@@ -92,6 +97,25 @@ impl Stream {
                 return Err(Failure::error(format!("reading the output: {cause}")));
             }
         }
+    }
+
+    /// Prints the last lines of what is there now. Returns the offset at which the stream goes on.
+    async fn print_end(
+        self,
+        client: &Client,
+        print: fn(&[u8]) -> Result<(), Failure>,
+        lines: usize,
+    ) -> Result<u64, Failure> {
+        let path = Self { follows: false, ..self }.path(None, false);
+        let response = client.api.send(ApiRequest::get(&path).without_timeout()).await?;
+        check_reached(&response)?;
+        let total_bytes =
+            number_in(&response, PRINTED_BYTES_HEADER).or(number_in(&response, TRUNCATED_HEADER));
+        let kept =
+            response.bytes().await.map_err(|cause| Failure::error(format!("reading the output: {cause}")))?;
+        print(last_lines(&kept, lines))?;
+        // A node before 0.8.0 does not tell the length, so a long stream of it is repeated in part.
+        Ok(total_bytes.unwrap_or(kept.len() as u64))
     }
 
     fn path(self, from: Option<u64>, is_raw: bool) -> String {
@@ -112,5 +136,36 @@ impl Stream {
         let path = format!("/api/v1/jobs/{}", self.job);
         let job = client.api.json::<Job>(ApiRequest::get(&path).with_patience(PATIENCE)).await;
         job.is_ok_and(|job| self.attempt.is_some() || job.attempts.len() <= 1)
+    }
+}
+
+fn check_reached(response: &reqwest::Response) -> Result<(), Failure> {
+    if response.headers().contains_key("x-understudy-unreachable") {
+        return Err(Failure::error("cannot read the output: the node that runs the job does not answer"));
+    }
+    Ok(())
+}
+
+fn number_in(response: &reqwest::Response, header: &str) -> Option<u64> {
+    response.headers().get(header)?.to_str().ok()?.parse().ok()
+}
+
+/// The end of an output, as `tail -n` prints it.
+pub(crate) fn last_lines(output: &[u8], lines: usize) -> &[u8] {
+    let bytes: usize = output.split_inclusive(|byte| *byte == b'\n').rev().take(lines).map(<[u8]>::len).sum();
+    &output[output.len() - bytes..]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_lines_are_those_of_tail() {
+        for (output, lines, expected) in
+            [("a\nb\nc\n", 2, "b\nc\n"), ("a\n\nc", 2, "\nc"), ("a\n", 9, "a\n"), ("a", 0, ""), ("", 1, "")]
+        {
+            assert_eq!(last_lines(output.as_bytes(), lines), expected.as_bytes());
+        }
     }
 }

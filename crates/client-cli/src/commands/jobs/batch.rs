@@ -15,6 +15,7 @@ use crate::commands::jobs::retry::{self, JobChangeFlags};
 use crate::commands::list::{self, PageFlags};
 use crate::requests::client::Client;
 use crate::requests::routes::{BATCHES, SHOWN_SLICE, SLICE, is_unknown, poll, read_summary};
+use crate::results::causes::Causes;
 use crate::results::ends::{counts, memory_flag, step_counts, summary};
 use crate::results::items::{Counts, Items, text_of_counts};
 use crate::selection::lookup::batch::resolve;
@@ -159,7 +160,8 @@ pub(crate) async fn print_failing_nodes(client: &Client, batches: &BTreeSet<Stri
 /// Prints everything about a batch.
 pub(crate) async fn show(client: &Client, batch: &Batch) -> Result<(), Failure> {
     let summary = read_summary(client, &batch.id).await;
-    let items = all_item_counts(client, crate::selection::lookup::parse_id(&batch.id)?).await?;
+    let id = crate::selection::lookup::parse_id(&batch.id)?;
+    let items = all_item_counts(client, id).await?;
     let peak = |bytes| format!("peak {} in the largest job", text_of_bytes(bytes));
     output::details([
         ("batch", batch.id.clone()),
@@ -191,6 +193,11 @@ pub(crate) async fn show(client: &Client, batch: &Batch) -> Result<(), Failure> 
                 .map(|step| row![step.name, step.state, step_counts(batch, step), step.after.join(", ")]),
         );
         output::table_with_states(&rows, 1)?;
+    }
+    if batch.count("failed") > 0 || batch.state == "failed" {
+        let mut causes = Causes::default();
+        causes.add_batch(client, id).await;
+        causes.print();
     }
     warnings::print(&summary.warnings);
     if batch.count("failed") > 0 && items.is_some() {

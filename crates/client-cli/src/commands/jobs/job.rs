@@ -164,6 +164,7 @@ fn print(job: &Job, not_started: &[u32]) -> Result<(), Failure> {
         ("reason", cell(job.reason.as_ref())),
         ("why", cell(job.text.as_ref())),
         ("progress", cell(job.progress.text.as_ref())),
+        ("last line", cell(job.newest_line.as_ref())),
         ("cpu", cell(cpu(job))),
         ("memory", cell(memory(job))),
         ("reserves", reserves(job)),

@@ -22,6 +22,9 @@ pub struct OutputFlags {
     /// Print new output until the job has ended
     #[arg(short, long)]
     follow: bool,
+    /// Print only the last N lines, and with --follow what comes after them
+    #[arg(long, value_name = "N", conflicts_with_all = ["csv", "files"])]
+    tail: Option<usize>,
     /// Print standard error instead of standard output
     #[arg(long)]
     stderr: bool,
@@ -73,9 +76,9 @@ pub fn values_hint(typed: &[String]) -> Option<String> {
 
 /// Prints or writes the results.
 pub(crate) async fn run(client: &Client, flags: OutputFlags) -> Outcome {
-    let OutputFlags { follow, stderr, attempt, results: flags, jobs } = flags;
+    let OutputFlags { follow, tail, stderr, attempt, results: flags, jobs } = flags;
     if !flags.csv && flags.files.is_none() {
-        let streams = plain::Streams { is_stderr: stderr, follows: follow, attempt };
+        let streams = plain::Streams { is_stderr: stderr, follows: follow, attempt, tail };
         return plain::print(client, &jobs.resolve(client, Purpose::Print).await?, streams).await;
     }
     if flags.csv && client.json {

@@ -49,7 +49,7 @@ pub(crate) async fn run(client: &Client, flags: &JobFlags) -> Outcome {
     print_start(&submitted);
     let follows_output = !client.json && std::io::stdout().is_terminal();
     let ending = async {
-        let followed = if follows_output { Some(follow::both_streams(client, id).await) } else { None };
+        let followed = if follows_output { Some(follow::both_streams(client, id, None).await) } else { None };
         if let Some(Err(failure)) = &followed {
             notes::print(&format!("{}; the whole output follows when the job has ended", failure.message));
         }

@@ -71,6 +71,7 @@ pub(crate) async fn run(client: &Client, flags: WaitFlags) -> Outcome {
         output::json_of(&kept, ends.is_one)?;
     } else {
         ends.tally.print()?;
+        ends.tally.causes.print();
     }
     let is_single = ends.tally.total() == 1;
     ends.tally.print_warnings(client).await;
@@ -316,11 +317,7 @@ impl<'a> Ends<'a> {
         for (place, unread) in std::mem::take(&mut self.unread) {
             match unread {
                 Unread::Chunk(run) => chunks.push((place, *run)),
-                Unread::SelectedBatch(id, filter) => {
-                    let mut items = Items::of_batch(client, id);
-                    items.filter = filter;
-                    self.tally.add_items(place, items).await?;
-                }
+                Unread::SelectedBatch(id, filter) => self.tally.add_items(client, place, id, filter).await?,
                 Unread::NamedBatch(batch) => self.tally.add_batch(client, place, *batch).await?,
             }
         }

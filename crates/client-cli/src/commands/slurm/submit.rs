@@ -232,7 +232,7 @@ pub(super) async fn srun(client: &Client, options: &Options, work: &Work) -> Out
     let id = parse_id(&submitted.id)?;
     let attend = async {
         warn_of_folder(client, "srun", options, &submitted).await;
-        let is_printed = io::stdout().is_terminal() && follow::both_streams(client, id).await.is_ok();
+        let is_printed = io::stdout().is_terminal() && follow::both_streams(client, id, None).await.is_ok();
         let job = client
             .api
             .wait_for_end(id, None)

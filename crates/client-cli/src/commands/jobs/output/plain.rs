@@ -27,6 +27,7 @@ pub(super) struct Streams {
     pub(super) is_stderr: bool,
     pub(super) follows: bool,
     pub(super) attempt: Option<u32>,
+    pub(super) tail: Option<usize>,
 }
 
 /// Prints the output of the selected jobs. With `follows`, also of those that the run of a pipeline gets meanwhile.
@@ -167,12 +168,14 @@ impl Printer<'_> {
     }
 
     async fn job(&mut self, listed: &Job) -> Result<(), Failure> {
-        let Streams { is_stderr, follows, attempt } = self.streams;
+        let Streams { is_stderr, follows, attempt, tail } = self.streams;
         let job = parse_id(&listed.id)?;
         if follows && !is_stderr && attempt.is_none() {
-            follow::both_streams(self.client, job).await?;
+            follow::both_streams(self.client, job, tail).await?;
         } else {
-            follow::Stream { job, is_stderr, attempt, follows }.print(self.client, output::bytes).await?;
+            follow::Stream { job, is_stderr, attempt, follows, tail }
+                .print(self.client, output::bytes)
+                .await?;
         }
         self.printed.count(listed);
         // The output is printed, so a node that fails now is no error.
@@ -193,7 +196,7 @@ impl Printer<'_> {
     }
 
     fn item_of_chunk(&mut self, item: Item) -> Result<(), Failure> {
-        let Streams { is_stderr, follows, attempt } = self.streams;
+        let Streams { is_stderr, follows, attempt, tail } = self.streams;
         if attempt.is_some() {
             return Err(Failure::usage("--attempt: a chunk keeps only the last attempt of each item"));
         }
@@ -201,7 +204,7 @@ impl Printer<'_> {
             *self.printed.open_chunks.entry(item.job.id).or_default() += 1;
             return Ok(());
         };
-        if result.truncated && !is_stderr {
+        if result.truncated && !is_stderr && tail.is_none() {
             output::print_notice(&format!(
                 "the middle of {} bytes of output is missing",
                 result.output_bytes
@@ -209,10 +212,12 @@ impl Printer<'_> {
         }
         let unreadable = |cause| Failure::error(format!("reading the output: {cause}"));
         let (stdout, stderr) = (result.bytes().map_err(unreadable)?, item.stderr().map_err(unreadable)?);
-        output::bytes(if is_stderr { &stderr } else { &stdout })?;
+        let [stdout, stderr] =
+            [&stdout, &stderr].map(|all| tail.map_or(&all[..], |lines| follow::last_lines(all, lines)));
+        output::bytes(if is_stderr { stderr } else { stdout })?;
         self.printed.count(&item.job);
         if follows && !is_stderr {
-            output::error_bytes(&stderr)?;
+            output::error_bytes(stderr)?;
         }
         if follows {
             print_failure(&item.job, &format!("job {}", item.name()));

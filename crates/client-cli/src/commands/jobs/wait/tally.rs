@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 use std::path::Path;
 
-use api_types::{Batch, Item, Job, WarningCounts};
+use api_types::{Batch, Item, ItemFilter, ItemOutput, Job, WarningCounts};
+use protocol::JobId;
 
 use crate::commands::jobs::batch;
 use crate::requests::client::Client;
+use crate::results::causes::Causes;
 use crate::results::ends;
 use crate::results::items::{Counts, Items, text_of_counts};
 use crate::results::missing_file::MissingFile;
@@ -22,6 +24,7 @@ pub(super) struct Tally {
     counts: Counts,
     /// A line for each that did not succeed, by the place of its job in the selection.
     failures: BTreeMap<usize, Vec<String>>,
+    pub(super) causes: Causes,
     warnings: WarningCounts,
     /// That of the first failure that has one.
     missing_file: Option<MissingFile>,
@@ -41,6 +44,7 @@ pub(super) struct Problems {
 impl Problems {
     pub(super) async fn read(mut all: Items<'_>) -> Result<Self, Failure> {
         all.filter.only_problems = true;
+        all.output = ItemOutput::Short;
         let mut items = Vec::new();
         while let Some(item) = all.next().await? {
             items.push(item);
@@ -60,18 +64,37 @@ impl Tally {
 
     pub(super) fn add_job(&mut self, place: usize, job: Job) {
         *self.counts.entry(job.state.clone()).or_default() += 1;
-        self.note(place, Item::of_job(job, 0));
+        let item = Item::of_job(job, 0);
+        self.causes.add(&item);
+        self.note(place, item);
     }
 
     /// Takes one page at a time.
-    pub(super) async fn add_items(&mut self, place: usize, mut items: Items<'_>) -> Result<(), Failure> {
+    pub(super) async fn add_items(
+        &mut self,
+        client: &Client,
+        place: usize,
+        batch: JobId,
+        filter: ItemFilter,
+    ) -> Result<(), Failure> {
+        let mut items = Items::of_batch(client, batch);
+        items.filter = filter;
         // Without a filter, the node's counts save reading the items that have succeeded.
         let takes_all = items.filter.is_empty();
         items.filter.only_problems = takes_all;
+        if !takes_all {
+            items.output = ItemOutput::Short;
+        }
         let mut matching = Counts::new();
         while let Some(item) = items.next().await? {
+            if !takes_all {
+                self.causes.add(&item);
+            }
             *matching.entry(item.job.state.clone()).or_default() += 1;
             self.note(place, item);
+        }
+        if takes_all && matching.contains_key("failed") {
+            self.causes.add_batch(client, batch).await;
         }
         let counts = if takes_all { items.counts } else { matching };
         self.add_problems(place, Problems { items: Vec::new(), counts });
@@ -80,6 +103,7 @@ impl Tally {
 
     pub(super) fn add_problems(&mut self, place: usize, Problems { items, counts }: Problems) {
         for item in items {
+            self.causes.add(&item);
             self.note(place, item);
         }
         for (state, count) in counts {
@@ -115,6 +139,9 @@ impl Tally {
         }
         if batch.state != "succeeded" {
             self.failures.entry(place).or_default().push(format!("{} {summary}", batch.id));
+            if !client.json {
+                self.causes.add_batch(client, id).await;
+            }
         }
         *self.counts.entry(batch.state.clone()).or_default() += 1;
         self.batches.push(batch);
