@@ -196,6 +196,17 @@
   }
   form.addEventListener("input", () => { hasSentBatch = false; if (!isEdit) markAsSent(false); keep(); });
   form.querySelector('a[href="/jobs/new"]')?.addEventListener("click", () => { markAsSent(false); keep(); });
+  const choices = [...form.querySelectorAll("#class-choices button")];
+  const markChoice = () => choices.forEach((button) => { button.ariaPressed = String(button.value === form.elements.class.value.trim()); });
+  choices.forEach((button) => button.addEventListener("click", () => {
+    form.elements.class.value = button.value;
+    form.elements.class.dispatchEvent(new Event("input", { bubbles: true }));
+  }));
+  form.addEventListener("input", markChoice);
+  markChoice();
+  // The overview of a new cluster has the form in another place. The address keeps it there when jobs arrive.
+  const keepPlace = () => { if (form.closest("#first")) history.replaceState(null, "", "/?view=first"); };
+  ["input", "submit"].forEach((kind) => form.addEventListener(kind, keepPlace));
   form.addEventListener("input", previewSoon);
   previewSoon();
   form.addEventListener("submit", (event) => {
@@ -210,7 +221,7 @@
   const sheet = form.closest("dialog");
   if (!sheet) return;
   const open = () => {
-    if (sessionStorage.getItem("form-sent")) { form.reset(); choose(); warn(""); say([]); }
+    if (sessionStorage.getItem("form-sent")) { form.reset(); markChoice(); choose(); warn(""); say([]); }
     sheet.showModal();
     form.elements.class.focus();
   };

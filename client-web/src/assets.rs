@@ -35,6 +35,7 @@ pub(crate) fn routes() -> Router<Api> {
         "job.css",
         "job.js",
         "pictures.css",
+        "plot.css",
         // All others
         "cluster.css",
         "docs.css",

@@ -14,21 +14,23 @@ use axum::extract::{Path, Query, State};
 
 use crate::api::Api;
 use crate::causes::Causes;
+use crate::curves::{CurveJob, CurvePanel};
 use crate::frame::{Frame, PageError, Shown, rendered};
 use crate::job::Relative;
-use crate::limits::{GRAPH_JOBS, JOB_LIST_ITEMS, LINKED_TILES, RESULT_ROWS, SEARCHED_ROWS};
+use crate::limits::{BATCH_CURVES, GRAPH_JOBS, JOB_LIST_ITEMS, LINKED_TILES, RESULT_ROWS, SEARCHED_ROWS};
 use crate::rows::JobRow;
 use crate::screen;
 use crate::text::{self, When};
 use crate::warnings::Warnings;
-use address::Address;
+use address::{Address, CURVE_FIELDS};
 use graph::Graph;
 use plot::Plot;
 use progress::Progress;
-use results::Results;
+use results::{ResultRow, Results};
 
 pub(crate) use actions::{act, confirm};
 pub(crate) use list::list;
+pub(crate) use results::rounded;
 
 #[derive(Template)]
 #[template(path = "batch.html")]
@@ -43,6 +45,7 @@ struct BatchPage {
     graph: Option<Graph>,
     results: Results,
     plot: Option<Plot>,
+    curves: CurvePanel,
     /// What the table and the plot leave out.
     omissions: Vec<String>,
     /// The number of rows, if they are sorted.
@@ -116,6 +119,7 @@ pub(crate) async fn one(
         tiles: if graph.is_none() { tiles(&summary, progress.total) } else { Vec::new() },
         results,
         plot: None,
+        curves: CurvePanel::default(),
         omissions: Vec::new(),
         sorted_rows: None,
         items,
@@ -134,10 +138,7 @@ pub(crate) async fn one(
         summary,
         frame,
     };
-    if page.needs_table() {
-        let query = page.address.query("log", "skip", &skip.to_string());
-        page.add_table(api.get(&format!("{}/table?stale=1&{query}", path_of(&id)?)).await);
-    }
+    page.add_values(&api, &path_of(&id)?).await;
     Ok(rendered(&page))
 }
 
@@ -191,6 +192,47 @@ fn tiles(summary: &BatchSummary, total: u64) -> Vec<Tile> {
 }
 
 impl BatchPage {
+    /// Adds what the jobs have found out so far. `path` is that of the batch in the API.
+    async fn add_values(&mut self, api: &Api, path: &str) {
+        if self.needs_table() {
+            let query = self.address.query(&format!("log,{CURVE_FIELDS}"), "skip", &self.skip.to_string());
+            self.add_table(api.get(&format!("{path}/table?stale=1&{query}")).await);
+        }
+        if self.address.values.is_empty() {
+            self.results.add_newest_values();
+        }
+        if self.items.is_none() {
+            self.add_curves(api).await;
+        }
+    }
+
+    /// Draws the first rows that may have a curve. Unless they are sorted, running jobs go first.
+    async fn add_curves(&mut self, api: &Api) {
+        let mut rows: Vec<&ResultRow> = self.results.rows.iter().filter(|row| row.may_have_curve).collect();
+        let all = rows.len();
+        if self.address.sort.is_empty() {
+            rows.sort_by_key(|row| row.newest.is_empty());
+            rows.truncate(BATCH_CURVES);
+            rows.sort_by_key(|row| row.number);
+        }
+        rows.truncate(BATCH_CURVES);
+        let job = |row: &&ResultRow| CurveJob {
+            id: row.id.clone(),
+            name: row.name.clone(),
+            is_running: !row.newest.is_empty(),
+        };
+        let jobs: Vec<CurveJob> = rows.iter().map(job).collect();
+        let mut kept = self.address.kept(CURVE_FIELDS);
+        kept.extend((self.skip > 0).then_some(("skip", self.address.skip.as_str())));
+        let kept = kept.into_iter().map(|(name, value)| (name, value.to_string())).collect();
+        self.curves = CurvePanel::of_batch(api, &jobs, &self.address.curves, kept).await;
+        if all > BATCH_CURVES {
+            self.curves.add_note(format!(
+                "These are {BATCH_CURVES} of the rows below. Sort the table to see others."
+            ));
+        }
+    }
+
     /// The node reads all results for the table, which a large batch without values is spared.
     fn needs_table(&self) -> bool {
         let has_other_rows = self.listed() > RESULT_ROWS && self.succeeded() > 0;

@@ -49,7 +49,7 @@ const RANGES: [TimeRange; 4] = [
 #[serde(default)]
 pub(crate) struct HomeAddress {
     time: String,
-    /// `table` adds the numbers of the charts.
+    /// `table` adds the numbers of the charts, and `first` keeps the page of a new cluster.
     view: String,
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct HomeAddress {
 #[template(path = "home.html")]
 struct HomePage {
     frame: Frame,
-    /// Whether the cluster has had no job of a user yet.
+    /// Whether the cluster had no job of a user when the visitor began to use the form.
     is_new: bool,
     problems: Vec<ClusterProblem>,
     range: TimeRange,
@@ -91,7 +91,7 @@ pub(crate) async fn page(State(api): State<Api>, Query(address): Query<HomeAddre
         api.get::<Nodes>("/api/v1/nodes"),
         next_schedules(&api, now_ms),
     );
-    let is_new = !status.jobs.is_empty() && jobs.are_of_nobody;
+    let is_new = (!status.jobs.is_empty() && jobs.are_of_nobody) || address.view == "first";
     let has_shell = status.nodes.iter().any(|node| node.classes.contains("sh"));
     let (class, payload) = match (is_new, has_shell) {
         (true, true) => ("sh", FIRST_SCRIPT),

@@ -18,6 +18,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::api::Api;
+use crate::curves::{CurveAddress, CurvePanel};
 use crate::frame::{Frame, PageError, Shown, rendered};
 use crate::limits::{ALIKE_MS, FIND_CHARS, JOB_LIST_ITEMS, LATE_OUTPUT_MS, LOG_LINES};
 use crate::pictures::{Gallery, Picture};
@@ -45,6 +46,8 @@ pub(crate) struct Address {
     line: String,
     /// Not empty: long lists and texts are whole.
     all: String,
+    #[serde(flatten)]
+    curves: CurveAddress,
 }
 
 impl Address {
@@ -85,6 +88,7 @@ struct JobPage {
     why: Why,
     timeline: Timeline,
     output: Output,
+    curves: CurvePanel,
     input: Input,
     gallery: Gallery,
     parents: Vec<Relative>,
@@ -123,6 +127,11 @@ pub(crate) async fn page(
         api.get_or_default::<Logs>(&logs),
         api.get_or_default::<Dependencies>(&dependencies),
     );
+    let curves = if output.has_objects && job.chunk_size().is_none() {
+        CurvePanel::of_job(&api, &job.id, address.attempt(), &address.curves).await
+    } else {
+        CurvePanel::default()
+    };
     let fields: Map<String, Value> = api.get_or_default(&part("fields")).await;
     let payload = api.send(Method::GET, &part("payload")).await;
     let retries: Retries =
@@ -149,6 +158,7 @@ pub(crate) async fn page(
         dependencies,
         outcome,
         output,
+        curves,
         why,
         job,
         address,
@@ -164,6 +174,17 @@ impl JobPage {
     /// Whether the job waits, so that it can be held.
     fn is_waiting(&self) -> bool {
         self.is_open() && self.job.state != "running"
+    }
+
+    /// Whether the output stands before the panel of the outcome, which then has nothing more urgent to say.
+    fn leads_with_output(&self) -> bool {
+        self.job.state == "running" && !self.outcome.is_urgent
+    }
+
+    /// The command, unless it is the title.
+    fn command_line(&self) -> Option<String> {
+        let is_title = self.row.name == text::excerpt(self.job.shown_command()?);
+        if is_title { None } else { self.input.line.clone() }
     }
 
     fn may_retry(&self) -> bool {

@@ -33,6 +33,14 @@ pub(crate) const RESULT_ROWS: u32 = 50;
 pub(crate) const SEARCHED_ROWS: u32 = 1_000;
 /// Most parameters that get a column each. More are written in one.
 pub(crate) const RESULT_COLUMNS: usize = 6;
+/// Most curves on the page of a job and of a batch, and most points of those together.
+pub(crate) const JOB_CURVES: usize = 6;
+pub(crate) const BATCH_CURVES: usize = 12;
+pub(crate) const PAGE_POINTS: u64 = 1_800;
+/// How long the page of a batch waits for the curve of a running job.
+pub(crate) const CURVE_TIMEOUT: Duration = Duration::from_millis(700);
+/// Most classes that the form offers as buttons.
+pub(crate) const OFFERED_CLASSES: usize = 12;
 /// Most pictures on that page.
 pub(crate) const BATCH_PICTURES: usize = 50;
 /// Most tiles of a batch that are links.

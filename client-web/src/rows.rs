@@ -106,7 +106,8 @@ fn said(job: &Job, now_ms: u64) -> (String, String) {
         // The node has a column of its own.
         _ if job.state == "running" && job.progress.text.is_none() => {
             let used = |now: &Usage| format!("{:.2} cores, {}", now.cpu, text::bytes(now.memory_bytes));
-            (String::new(), job.usage.as_ref().map(used).unwrap_or_default())
+            let line = job.newest_line.as_deref().filter(|line| text::is_text(line)).map(text::excerpt);
+            (line.unwrap_or_default(), job.usage.as_ref().map(used).unwrap_or_default())
         }
         _ => (text::said(job, now_ms), String::new()),
     }

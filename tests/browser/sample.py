@@ -15,6 +15,14 @@ print('  File "load.py", line 41, in main', file=sys.stderr)
 sys.exit("psycopg.OperationalError: connection refused: db.internal:5432")
 """
 FIT = 'wc "${EACH}" | tee "${EACH}".out'
+# Prints so many epochs of a training with this rate. One loss is NaN.
+EPOCHS = """import json, math, sys
+rate = float(sys.argv[1])
+for epoch in range(1, int(sys.argv[2]) + 1):
+    loss = 0.1 + 2 * math.exp(-rate * epoch) + 0.04 * math.sin(epoch * 7 * rate + epoch)
+    print(json.dumps({"epoch": epoch, "loss": math.nan if epoch == 17 else loss, "val": {"accuracy": 1 / (1 + loss)}}), flush=True)
+"""
+MILLION = """seq 1000000 | awk '{ printf "{\\"step\\": %d", NR; for (m = 1; m < 8; m++) printf ", \\"m%d\\": %.3f", m, rand(); print "}" }'"""
 
 
 def named(name, payload, kind="sh", labels=(), **fields):
@@ -35,6 +43,21 @@ def sweep(url, name, results):
         labels = {"columns": "rate,seed", "rate": str(10 ** -(number // 4 % 3 + 1)), "seed": str(number % 4)}
         jobs.append(named(name, json.dumps(result), "echo", labels))
     return batch(url, name, jobs)
+
+
+def trainings(url):
+    """A batch of which four trainings have ended, and two still run. Returns its page and that of a running job."""
+    jobs = []
+    for number, rate in enumerate(["0.02", "0.05", "0.1", "0.2", "0.03", "0.3"]):
+        runs = number >= 4
+        script = EPOCHS + ("import time; time.sleep(3600)" if runs else "")
+        jobs.append(named("train", script, "python", {"columns": "rate", "rate": rate}, args=[rate, "25" if runs else "40"]))
+    made = send(url, "/jobs/batch", {"name": "train", "jobs": jobs})
+    deadline = time.monotonic() + PATIENCE_MS / 1000
+    while not all(read(url, f"/jobs/{job}").get("newest_line") for job in made["ids"][4:]):
+        assert time.monotonic() < deadline, "the trainings never printed"
+        time.sleep(0.05)
+    return f"/batches/{made['batch']}", f"/jobs/{made['ids'][5]}"
 
 
 def pipeline(failing=""):
@@ -90,6 +113,7 @@ def in_use(url):
     training = "seq -f 'epoch %g of 90' 41; echo ::progress 0.46 epoch 41 of 90, loss 0.312; sleep 3600"
     runs = running(url, named("train resnet, seed 3", training, submitter="petr"))
     running(url, named("crawl catalogue", "echo ::progress 0.76 page 1,204 of 1,580; sleep 3600", submitter="anna"))
+    sweep_page, training_page = trainings(url)
     queued = job(named("render trailer", "true", requires={"gpu": "a100"}))
     job(named("upload trailer", "true", after=[queued]))
     job(named("send reminders", "true", delay="1h", expires="2h"))
@@ -104,11 +128,13 @@ def in_use(url):
         "job-failed": f"/jobs/{failed}",
         "job-running": f"/jobs/{runs}",
         "job-queued": f"/jobs/{queued}",
+        "job-curves": training_page,
         "job-succeeded": f"/jobs/{done}",
         "batches": "/batches",
         "batch": encoded,
         "batch-values": fits + "?sort=value.loss&log=1",
         "batch-steps": steps,
+        "batch-curves": sweep_page,
         "batch-pipeline": f"/batches/{report}",
         "schedules": "/schedules",
         "schedule": "/schedules/heartbeat",
@@ -139,7 +165,14 @@ def at_its_worst(url):
     values = sweep(url, "values", [{TURNED: number, "": TURNED + str(number), long: long} for number in range(55)])
     fields = {"class": "sh", "payload": script, "args": [TURNED], "max_attempts": 1, "labels": labels, "submitter": TURNED}
     failed = send(url, "/jobs?wait=30s", fields)["id"]
+    members = [json.dumps({TURNED: line, "text": TURNED, **{f"member_{number}": line / 7 for number in range(99)}}) for line in range(30)]
+    many = send(url, "/jobs/batch", {"jobs": [named(TURNED, "\n".join(members) + "\ndone", "echo") for _ in range(14)]})
+    read(url, f"/batches/{many['batch']}?wait=60s")
+    million = send(url, "/jobs?wait=60s", named("a million lines", MILLION))["id"]
     return {
+        "job-million": f"/jobs/{million}",
+        "job-members": f"/jobs/{many['ids'][0]}?against=" + quote(TURNED),
+        "batch-members": f"/batches/{many['batch']}?curve=" + quote(TURNED),
         "jobs-long": "/jobs?state=failed",
         "jobs-hostile": "/jobs?q=" + quote(EVIL),
         "job-hostile": f"/jobs/{failed}",

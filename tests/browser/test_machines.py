@@ -74,7 +74,7 @@ class Machines(BrowserTest):
         page.goto(self.url + "/cluster")
         expect(page.locator(".loss")).to_contain_text(["4 of 6 slots remain"] * 3, timeout=PATIENCE_MS)
         page.goto(self.url + "/jobs/new")
-        page.get_by_text("Example from the course").click()
+        page.get_by_text("Example: a Python program").click()
         page.get_by_role("button", name="Generate payload").click()
         self.picture(page, "form")
 

@@ -176,7 +176,7 @@ class Numbers(OverviewTest):
 
 
 class NewCluster(OverviewTest):
-    def test_an_empty_cluster_leads_to_its_first_job_which_replaces_the_invitation_in_place(self):
+    def test_an_empty_cluster_leads_to_its_first_job_and_then_to_the_overview(self):
         self.own_cluster()
         page = self.home()
         expect(page.locator("h1")).to_have_text("Your cluster is ready")
@@ -187,12 +187,13 @@ class NewCluster(OverviewTest):
         before = set(self.ids(page))
         button.press("Enter")
         self.succeeded(self.new_row(page, before), "Hello from")
+        expect(button).to_be_focused()
+        self.assertEqual(page.evaluate("window.__mark"), 1)
+        page.get_by_role("link", name="Show the whole overview").click()
         expect(page.locator("h1")).to_have_text("Overview")
         expect(page.locator("#finished .big > a")).to_have_text("2", timeout=PATIENCE_MS)
         expect(page.locator("#crash")).to_have_count(0)
-        expect(button).to_be_focused()
-        self.assertEqual(page.evaluate("window.__mark"), 1)
-        page.get_by_text("Example from the course").click()
+        page.get_by_text("Example: a Python program").click()
         page.get_by_role("button", name="Generate payload").click()
         expect(page.locator("#example")).to_have_value(re.compile("time.sleep"))
         page.get_by_role("link", name="Crash demo").click()

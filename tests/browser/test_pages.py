@@ -27,11 +27,14 @@ class Pages(BrowserTest):
         job = self.job(**{"class": "echo", "payload": "read me"})["id"]
         page = self.page()
         page.goto(self.url + "/docs")
-        for name in ("SubmitJob", "SubmitBatch", "RunPipeline", "GetStatus"):
+        for name in ("SubmitJob", "SubmitBatch", "RunPipeline"):
             command = page.locator(f"#{name} pre").text_content()
             answer = subprocess.run(command, shell=True, capture_output=True, text=True, check=True).stdout
             self.assertNotIn("/problems/", answer, command)
-        self.assertEqual(page.locator("#ToggleStop button, #CancelJob button").count(), 0, "only reads have a button")
+        self.assertEqual(page.locator("#CancelJob button").count(), 0, "only reads have a button")
+        page.goto(self.url + "/docs?show=cluster")
+        self.assertEqual([page.locator(f"#{name} button").count() for name in ("GetStatus", "ToggleStop")], [1, 0])
+        page.go_back()
         operation = page.locator("#GetPayload")
         operation.locator("summary").click()
         operation.get_by_label("id", exact=True).fill(job)
@@ -137,7 +140,7 @@ class Pages(BrowserTest):
     def test_the_two_buttons_of_the_seed_make_and_send_a_payload(self):
         page = self.home()
         page.fill("#payload", "echo mine")
-        page.get_by_text("Example from the course").click()
+        page.get_by_text("Example: a Python program").click()
         page.get_by_role("button", name="Send payload").click()
         expect(page.locator("#error")).to_contain_text("generate one first")
         self.refused(422)
@@ -187,7 +190,7 @@ class Pages(BrowserTest):
     def test_the_page_works_without_a_script(self):
         page = self.page(java_script_enabled=False)
         page.goto(self.url)
-        page.get_by_text("Example from the course").click()
+        page.get_by_text("Example: a Python program").click()
         page.get_by_role("button", name="Generate payload").click()
         self.assertIn("time.sleep", page.input_value("#example"))
         self.assertEqual(page.input_value("#class"), "sh")

@@ -3,6 +3,11 @@
 use form_urlencoded::Serializer;
 use serde::Deserialize;
 
+use crate::curves::CurveAddress;
+
+/// The fields of the curves.
+pub(super) const CURVE_FIELDS: &str = "curve,against,log_y";
+
 /// An empty field has its default.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -21,6 +26,8 @@ pub(crate) struct Address {
     y: String,
     /// Whether the axis `x` is logarithmic.
     pub(super) log: String,
+    #[serde(flatten)]
+    pub(super) curves: CurveAddress,
 }
 
 impl Address {
@@ -38,6 +45,9 @@ impl Address {
             ("x", &self.x),
             ("y", &self.y),
             ("log", &self.log),
+            ("curve", &self.curves.curve),
+            ("against", &self.curves.against),
+            ("log_y", &self.curves.log_y),
         ];
         fields.retain(|(name, value)| !value.is_empty() && except.split(',').all(|other| other != *name));
         fields

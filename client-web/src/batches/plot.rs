@@ -1,4 +1,4 @@
-//! The scatter plot of a batch. Places are percents, so that the browser stretches it but not its texts.
+//! The scatter plot of a batch.
 #![expect(clippy::float_arithmetic, reason = "the values of jobs are floats, and are only drawn")]
 
 use std::collections::BTreeSet;
@@ -6,28 +6,20 @@ use std::collections::BTreeSet;
 use api_types::{TablePlot, number_of};
 
 use super::results::{ResultRow, heading};
+use crate::plot::{Grid, Scale, TICKS, Tick};
 use crate::text;
 
-/// Most labels on an axis, and the characters that those of texts have together.
-const TICKS: usize = 6;
+/// The characters that the labels of an axis of texts have together.
 const TICK_CHARS: usize = 40;
-/// Percents that stay free at each end of an axis.
-const MARGIN: f64 = 5.0;
 
 pub(super) struct Plot {
     pub(super) data: TablePlot,
-    pub(super) x_ticks: Vec<Tick>,
-    pub(super) y_ticks: Vec<Tick>,
+    pub(super) grid: Grid,
     /// The rows of this page.
     pub(super) links: Vec<Link>,
     /// The other points as one path, which weighs a tenth of their links.
     pub(super) others: String,
     pub(super) caption: String,
-}
-
-pub(super) struct Tick {
-    pub(super) at: f64,
-    pub(super) label: String,
 }
 
 pub(super) struct Link {
@@ -74,11 +66,9 @@ impl Plot {
         if left_out > 0 {
             caption.push(format!("without {} that this scale cannot show", text::counted(left_out, "point")));
         }
-        let y_ticks = y_axis.ticks.into_iter().map(|tick| Tick { at: 100.0 - tick.at, ..tick }).collect();
         Self {
             data,
-            x_ticks: x_axis.ticks,
-            y_ticks,
+            grid: Grid::new(x_axis.ticks, y_axis.ticks),
             links,
             others: others.concat(),
             caption: caption.join(", "),
@@ -91,30 +81,9 @@ impl Axis {
         if texts.iter().any(|text| text.trim().parse::<f64>().is_err()) {
             return Self::of_texts(texts);
         }
-        let scaled = |number: f64| if is_log { number.log10() } else { number };
-        let finite = |text: &&str| number_of(text).map(scaled).filter(|number| number.is_finite());
-        let numbers: Vec<Option<f64>> = texts.iter().map(finite).collect();
-        let mut low = numbers.iter().flatten().copied().reduce(f64::min).unwrap_or_default();
-        let mut high = numbers.iter().flatten().copied().reduce(f64::max).unwrap_or_default();
-        if is_log {
-            low = low.floor();
-            high = high.ceil();
-        }
-        // The difference of the halves cannot overflow.
-        let half = high / 2.0 - low / 2.0;
-        let place = |number: f64| {
-            let share = if half > 0.0 { (number / 2.0 - low / 2.0) / half } else { 0.5 };
-            MARGIN + share * (100.0 - 2.0 * MARGIN)
-        };
-        let are_whole = is_log || numbers.iter().flatten().all(|number| number.fract() == 0.0);
-        let mut ticks = Vec::new();
-        for number in round_numbers(low, high, if are_whole { 1.0 } else { 0.0 }) {
-            ticks.push(Tick {
-                at: place(number),
-                label: label(if is_log { 10_f64.powf(number) } else { number }),
-            });
-        }
-        Self { places: numbers.into_iter().map(|number| number.map(place)).collect(), ticks }
+        let scale = Scale::new(texts.iter().filter_map(|text| number_of(text)), is_log);
+        let places = texts.iter().map(|text| scale.place(number_of(text)?)).collect();
+        Self { places, ticks: scale.ticks() }
     }
 
     /// Each text gets an equal share, in the order of the alphabet.
@@ -131,29 +100,6 @@ impl Axis {
             ticks,
         }
     }
-}
-
-/// The multiples of 1, 2 or 5 times a power of ten from `low` to `high`.
-fn round_numbers(low: f64, high: f64, least_step: f64) -> Vec<f64> {
-    let least_step = ((high - low) / (TICKS - 1) as f64).max(least_step);
-    if !least_step.is_normal() {
-        return vec![low];
-    }
-    let power = 10_f64.powf(least_step.log10().floor());
-    let factor = [1.0, 2.0, 5.0].into_iter().find(|factor| factor * power >= least_step).unwrap_or(10.0);
-    let step = factor * power;
-    // A multiple that rounding has moved just past an end still counts.
-    let slack = step / 100.0;
-    let first = ((low - slack) / step).ceil();
-    (0..TICKS).map(|at| (first + at as f64) * step).filter(|number| *number <= high + slack).collect()
-}
-
-/// A number without the errors of rounding in its last digits.
-fn label(number: f64) -> String {
-    let number: f64 = format!("{number:.11e}").parse().unwrap_or(number);
-    let plain = number.to_string();
-    let scientific = format!("{number:e}");
-    if plain.len() > scientific.len() + 2 { scientific } else { plain }
 }
 
 #[cfg(test)]

@@ -6,19 +6,14 @@ use api_types::{Batch, BatchSummary};
 
 use crate::text;
 
-/// States in the order of the bar, each with its fill.
-const STATES: [(&str, &str); 7] = [
-    ("succeeded", "s-good"),
-    ("failed", "s-bad"),
-    ("running", "s-busy"),
-    ("queued", "s-wait"),
-    ("scheduled", "s-wait"),
-    ("blocked", "s-wait"),
-    ("cancelled", "s-gone"),
-];
-/// Width of the bar, and the least of a state in it.
+/// States in the order of their counts.
+const STATES: [&str; 7] = ["succeeded", "failed", "running", "queued", "scheduled", "blocked", "cancelled"];
+/// The states that fill the bar, each with its fill.
+const ENDS: [(&str, &str); 3] = [("succeeded", "s-good"), ("failed", "s-bad"), ("cancelled", "s-gone")];
+/// Width of the bar, the least of a state in it, and the least that stays empty until all jobs have ended.
 const WIDTH: u64 = 1_000;
 const LEAST_WIDTH: u64 = 4;
+const LEAST_OPEN: u64 = 20;
 
 #[derive(Clone)]
 pub(super) struct Progress {
@@ -93,11 +88,7 @@ impl Progress {
 
     /// The states that some job has, with their numbers.
     pub(super) fn states(&self) -> Vec<(&'static str, u64)> {
-        STATES
-            .into_iter()
-            .map(|(state, _)| (state, self.count(state)))
-            .filter(|(_, jobs)| *jobs > 0)
-            .collect()
+        STATES.into_iter().map(|state| (state, self.count(state))).filter(|(_, jobs)| *jobs > 0).collect()
     }
 
     /// The list of the jobs in a state. Without one: of all.
@@ -110,8 +101,9 @@ impl Progress {
     }
 
     pub(super) fn segments(&self) -> Vec<Segment> {
-        let states = STATES.into_iter().filter(|(state, _)| self.count(state) > 0);
-        let (shared, mut x) = (WIDTH - LEAST_WIDTH * states.clone().count() as u64, 0);
+        let states = ENDS.into_iter().filter(|(state, _)| self.count(state) > 0);
+        let open = if self.open() > 0 { LEAST_OPEN } else { 0 };
+        let (shared, mut x) = (WIDTH - open - LEAST_WIDTH * states.clone().count() as u64, 0);
         let segment = |(state, fill)| {
             let width = LEAST_WIDTH + self.count(state) * shared / self.listed();
             x += width;
@@ -138,4 +130,22 @@ pub(super) fn counts_with_final(batch: &Batch) -> BTreeMap<String, u32> {
         *counts.entry(last.state.clone()).or_default() += 1;
     }
     counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bar_is_full_only_when_all_jobs_have_ended() {
+        let filled = |counts: &[(&str, u32)]| {
+            let counts = counts.iter().map(|(state, jobs)| (state.to_string(), *jobs)).collect();
+            let segments = Progress::of_batch(&Batch { counts, ..Batch::default() }).segments();
+            segments.last().map_or(0, |last| last.x + last.width)
+        };
+        assert_eq!(filled(&[("running", 6)]), 0);
+        assert_eq!(filled(&[("succeeded", 1), ("queued", 1)]), 492);
+        assert!(filled(&[("succeeded", 99_999), ("running", 1)]) <= WIDTH - LEAST_OPEN);
+        assert_eq!(filled(&[("succeeded", 1), ("failed", 1)]), WIDTH);
+    }
 }

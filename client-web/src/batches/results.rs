@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use api_types::{BatchStep, BatchSummary, BatchTable, Item, Job, PARAMETER_PREFIX, cells_of, number_of};
+use api_types::{
+    BatchStep, BatchSummary, BatchTable, Cell, Item, Job, PARAMETER_PREFIX, TABLE_COLUMNS, VALUE_PREFIX,
+    cells_of, number_of,
+};
 
 use crate::job::Relative;
 use crate::limits::{BATCH_PICTURES, LABEL_CHARS, RESULT_COLUMNS};
@@ -27,12 +30,16 @@ pub(super) struct Results {
 }
 
 pub(super) struct ResultRow {
+    pub(super) id: String,
     pub(super) number: u32,
     pub(super) job: Relative,
     pub(super) name: String,
     /// One for each column, or none.
     pub(super) cells: Vec<String>,
     pub(super) values: Vec<String>,
+    /// What a running job has printed last. It stands in `values` too.
+    pub(super) newest: Vec<Cell>,
+    pub(super) may_have_curve: bool,
     /// Its name is the call of a Python function.
     pub(super) is_call: bool,
     /// The numbers of the jobs that it waits for.
@@ -74,8 +81,7 @@ impl Results {
             if !has_any(&row.parameters) {
                 shown.cells.clear();
             }
-            shown.values =
-                row.values.iter().map(|cell| text::cut(&text::excerpt(cell), 2 * LABEL_CHARS)).collect();
+            shown.values = row.values.iter().map(|cell| value_text(cell)).collect();
             if from_output && has_any(&row.values) {
                 shown.said.clear();
             }
@@ -85,6 +91,31 @@ impl Results {
             }
         }
         Self { columns: table.parameters.clone(), value_columns: table.values.clone(), ..results }
+    }
+
+    /// Fills the rows of running jobs with their newest values, in further columns if no ended job has those.
+    pub(super) fn add_newest_values(&mut self) {
+        let column_of = |cell: &Cell| format!("{VALUE_PREFIX}{}", cell.name);
+        for column in self.rows.iter().flat_map(|row| &row.newest).map(column_of) {
+            if !self.value_columns.contains(&column) && self.value_columns.len() < TABLE_COLUMNS {
+                self.value_columns.push(column);
+            }
+        }
+        for row in &mut self.rows {
+            row.values.resize(self.value_columns.len(), String::new());
+            for cell in &row.newest {
+                if let Some(at) = self.value_columns.iter().position(|column| *column == column_of(cell)) {
+                    row.values[at] = value_text(&cell.text);
+                }
+            }
+            if !row.newest.is_empty() && row.said.starts_with('{') {
+                row.said.clear();
+            }
+        }
+    }
+
+    pub(super) fn shows_newest_values(&self) -> bool {
+        self.rows.iter().any(|row| row.is_newest())
     }
 
     pub(super) fn shows_last_lines(&self) -> bool {
@@ -100,6 +131,9 @@ impl Results {
             let cells = cells_of(&job.labels).filter(|cells| cells.iter().map(|(name, _)| name).eq(&columns));
             let peak = job.usage.as_ref().map(|now| now.memory_peak_bytes);
             ResultRow {
+                id: job.id.clone(),
+                newest: step.newest_values.clone(),
+                may_have_curve: may_have_curve(step),
                 number: step.position + 1,
                 job: Relative::new(job),
                 name: text::cut(&name(job, summary), 2 * LABEL_CHARS),
@@ -127,6 +161,24 @@ impl Results {
     }
 }
 
+impl ResultRow {
+    /// Whether its values are those of a job that still runs.
+    pub(super) fn is_newest(&self) -> bool {
+        !self.newest.is_empty() && self.values.iter().any(|value| !value.is_empty())
+    }
+}
+
+/// A running job counts only if its node has just told of an object, so that no page waits for a dead node.
+fn may_have_curve(step: &BatchStep) -> bool {
+    let Some(result) = &step.job.result else { return !step.newest_values.is_empty() };
+    // Lists leave out long outputs.
+    result.text().map_or(result.output_bytes > 0, |output| output.contains('{'))
+}
+
+fn value_text(cell: &str) -> String {
+    text::cut(&text::excerpt(cell), 2 * LABEL_CHARS)
+}
+
 /// `last_line` stands for an output that is too long for lists.
 pub(super) fn may_have_values(job: &Job, last_line: Option<&str>) -> bool {
     let output = job.output().unwrap_or_default();
@@ -141,7 +193,7 @@ pub(super) fn heading(column: &str) -> String {
 }
 
 /// A value in a cell. Long fractions get six digits.
-pub(super) fn rounded(value: &str) -> String {
+pub(crate) fn rounded(value: &str) -> String {
     match number_of(value) {
         Some(number) if value.len() > EXACT_CHARS && value.contains('.') && number.abs() < 1e5 => {
             format!("{:?}", format!("{number:.5e}").parse().unwrap_or(number))

@@ -37,8 +37,10 @@ pub(super) struct Bar {
     pub(super) took: String,
     /// Why it was lost, or why its result was refused.
     pub(super) trouble: String,
-    /// Why it ran there, who sent it, and what it used.
+    /// What it used, and who sent it.
     pub(super) note: String,
+    /// Why it ran there.
+    pub(super) choice: String,
     /// The loads of its node and of the runner-up when it was given out.
     pub(super) loads: Vec<String>,
 }
@@ -89,6 +91,7 @@ impl Timeline {
                 took: text::duration(finished_ms.saturating_sub(started_ms)),
                 trouble: trouble.join("; "),
                 note: note(attempt, job.usage.as_ref().filter(|_| attempt.state == "running"), leaders),
+                choice: attempt.why.as_ref().map(|why| why.text.clone()).unwrap_or_default(),
                 loads: loads(attempt),
             }
         };
@@ -134,7 +137,6 @@ fn note(attempt: &Attempt, usage: Option<&Usage>, leaders: &[Leader]) -> String 
         format!("{} of memory, peak {}", text::bytes(now.memory_bytes), text::bytes(now.memory_peak_bytes))
     }));
     parts.extend(attempt.memory_peak_bytes.map(|bytes| format!("{} of memory", text::bytes(bytes))));
-    parts.extend(attempt.why.as_ref().map(|why| why.text.clone()));
     parts.push(match leaders.iter().find(|leader| leader.term == attempt.term) {
         Some(leader) => format!("sent by {}, term {}", leader.name, attempt.term),
         None => format!("term {}", attempt.term),

@@ -8,7 +8,9 @@ use crate::limits::COMMAND_BYTES;
 pub(super) fn curl(base: &str, id: &str, fields: &Map<String, Value>) -> String {
     let submit = format!("curl -s '{base}/api/v1/jobs' -H 'content-type: application/json' -d");
     let json = serde_json::to_string(fields).unwrap_or_default();
-    if fields.is_empty() || json.len() > COMMAND_BYTES {
+    let is_wrapped = fields.get("payload").is_some_and(|payload| payload == protocol::EXEC_SCRIPT);
+    let is_readable = !is_wrapped && !fields.contains_key(protocol::workdir_id::FIELD);
+    if fields.is_empty() || json.len() > COMMAND_BYTES || !is_readable {
         return format!("curl -s '{base}/api/v1/jobs/{id}/fields' | {submit} @-");
     }
     // A quote ends the quoted text, is added by itself, and begins the next quoted text.

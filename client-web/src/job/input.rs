@@ -5,8 +5,10 @@ use serde_json::{Map, Value};
 use crate::limits::PAYLOAD_CHARS;
 use crate::{screen, text};
 
-/// Fields that the page shows in another place.
-const SHOWN: [&str; 9] = [
+/// Fields that the page shows in another place, or that only the nodes need.
+const SHOWN: [&str; 11] = [
+    protocol::workdir_id::FIELD,
+    protocol::client_shell::FIELD,
     "class",
     "payload",
     "payload_base64",
@@ -45,6 +47,10 @@ pub(super) struct Input {
     /// HTML. `None` if it is not text.
     pub(super) payload: Option<String>,
     pub(super) is_payload_cut: bool,
+    /// Whether `payload` is a command with its arguments, which a wrapper starts.
+    pub(super) is_command: bool,
+    /// That command, or a shell script of one line without arguments.
+    pub(super) line: Option<String>,
     /// Name and size.
     pub(super) files: Vec<(String, String)>,
     /// Word and value.
@@ -55,12 +61,18 @@ pub(super) struct Input {
 impl Input {
     /// Unless `is_whole`, long texts are cut.
     pub(super) fn new(payload: &[u8], fields: &Map<String, Value>, is_whole: bool) -> Self {
-        let payload = String::from_utf8_lossy(payload);
-        let shown = if is_whole { payload.to_string() } else { text::cut(&payload, PAYLOAD_CHARS) };
+        let is_command = payload == protocol::EXEC_SCRIPT.as_bytes();
+        let payload = if is_command {
+            let args = fields.get("args").and_then(Value::as_array).into_iter().flatten();
+            args.filter_map(Value::as_str).map(::text::quoted).collect::<Vec<_>>().join(" ")
+        } else {
+            api_types::typed_script(&String::from_utf8_lossy(payload))
+        };
+        let shown = if is_whole { payload.clone() } else { text::cut(&payload, PAYLOAD_CHARS) };
         let value =
             |value: &Value| if is_whole { screen::line(&words(value)) } else { text::excerpt(&words(value)) };
         let input = |(name, word): &(&str, &str)| {
-            let field = fields.get(*name)?;
+            let field = fields.get(*name).filter(|_| !is_command || *name != "args")?;
             let shown = if *name == "packages" { screen::line(&packages(field)) } else { value(field) };
             Some((word.to_string(), shown))
         };
@@ -70,7 +82,12 @@ impl Input {
         };
         let is_detail = |name: &str| !SHOWN.contains(&name) && INPUTS.iter().all(|(input, _)| *input != name);
         let details = fields.iter().filter(|(name, _)| is_detail(name));
+        let is_line = fields.get("class").is_some_and(|class| class == "sh")
+            && !fields.contains_key("args")
+            && payload.lines().count() == 1;
         Self {
+            is_command,
+            line: (is_command || is_line).then(|| text::excerpt(&payload)),
             is_payload_cut: shown != payload,
             payload: text::is_text(&shown).then(|| screen::html(&shown)),
             files: fields.get("files").and_then(Value::as_object).into_iter().flatten().map(file).collect(),
@@ -116,5 +133,20 @@ fn words(value: &Value) -> String {
             map.iter().map(|(key, value)| format!("{key}={}", quoted(value))).collect::<Vec<_>>().join(" ")
         }
         value => value.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_command_is_shown_as_it_was_typed() {
+        let fields = json!({"args": ["grep", "-c", "a b"], "workdir": "/lab", "workdir_id": "AAAA"});
+        let input = Input::new(protocol::EXEC_SCRIPT.as_bytes(), fields.as_object().unwrap(), false);
+        assert_eq!(input.payload, Some(screen::html("grep -c 'a b'")));
+        assert_eq!((input.fields, input.details), (vec![("Runs in".into(), "/lab".into())], Vec::new()));
     }
 }

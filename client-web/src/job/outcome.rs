@@ -1,7 +1,8 @@
-//! The first panel of a job's page: why it failed, why it waits, or how far it is.
+//! The panel of a job's page that says why it failed, why it waits, or how far it is.
 
 use ::text::{parse_time, plain_text};
 use api_types::{Job, Why};
+use protocol::why::WhyCode;
 
 use crate::rows::percent;
 use crate::text;
@@ -17,6 +18,8 @@ pub(super) struct Outcome {
     pub(super) said: String,
     /// Whether the program has printed that line.
     pub(super) is_printed: bool,
+    /// Whether a running job has progress to show, or waits for something.
+    pub(super) is_urgent: bool,
     pub(super) percent: Option<u64>,
     pub(super) left: Option<String>,
 }
@@ -28,7 +31,7 @@ impl Outcome {
             |title: &str, said: &str| Self { title: title.into(), said: said.into(), ..Self::default() };
         match job.state.as_str() {
             "failed" => failed(job),
-            "running" => running(job, explained, now_ms),
+            "running" => running(job, why, explained, now_ms),
             "cancelled" => plain(
                 "Cancelled",
                 if job.attempts.is_empty() { "It had not started." } else { "It had started." },
@@ -87,9 +90,16 @@ fn failed(job: &Job) -> Outcome {
     }
 }
 
-fn running(job: &Job, explained: &str, now_ms: u64) -> Outcome {
+fn running(job: &Job, why: &Why, explained: &str, now_ms: u64) -> Outcome {
     let Some(percent) = percent(job) else {
-        return Outcome { title: "Running".into(), said: explained.into(), ..Outcome::default() };
+        let plain = Outcome { title: "Running".into(), ..Outcome::default() };
+        if why.kind().is_some_and(|code| code != WhyCode::Running) {
+            return Outcome { said: explained.into(), is_urgent: true, ..plain };
+        }
+        // The attempts tell why it runs on its node.
+        let line = job.progress.text.as_ref().or(job.newest_line.as_ref());
+        let said = line.map(|line| text::excerpt(line)).unwrap_or_default();
+        return Outcome { said, is_printed: true, is_urgent: job.progress.text.is_some(), ..plain };
     };
     let began_ms = job.attempts.last().and_then(|attempt| parse_time(&attempt.started_at));
     let left_ms = began_ms
@@ -98,6 +108,7 @@ fn running(job: &Job, explained: &str, now_ms: u64) -> Outcome {
     Outcome {
         title: format!("{percent} %"),
         said: text::excerpt(job.progress.text.as_deref().unwrap_or_default()),
+        is_urgent: true,
         percent: Some(percent),
         left: left_ms.map(text::time_left),
         ..Outcome::default()

@@ -20,6 +20,8 @@ pub(super) struct Output {
     /// Why there are no rows.
     pub(super) empty: String,
     pub(super) has_stderr: bool,
+    /// Whether standard output may have lines that are JSON objects.
+    pub(super) has_objects: bool,
     /// The line that was asked for or found.
     pub(super) current: Option<usize>,
     pub(super) search: Option<Search>,
@@ -90,6 +92,7 @@ impl Output {
             },
             notes,
             has_stderr: lines.has_stderr(),
+            has_objects: stdout.contains('{'),
             current,
             search: (!address.find().is_empty()).then_some(Search { place, lines: found.len() }),
             cause: lines

@@ -89,7 +89,7 @@ async fn a_memory_kill_and_a_batch_suggest_a_limit_that_is_enough() {
     }
     let (_, list) = cluster.get(1, "/api/v1/jobs").await.expect("an answer");
     let shown = page(&cluster, 1, &format!("/jobs/{}", id(&list["items"][0]))).await;
-    assert!(shown.contains(&format!("--memory {suggested}")), "{shown}");
+    assert!(shown.contains(&format!("<code>{suggested}</code> in the field Memory")), "{shown}");
     assert_eq!(run(&suggested, script), "");
 
     let jobs = json!([job("python", "pass"), job("python", script)]);
@@ -99,7 +99,9 @@ async fn a_memory_kill_and_a_batch_suggest_a_limit_that_is_enough() {
     let suggested = flag(&typed(&cluster, 1, &["batch", "show", batch]));
     // 70 MiB and the interpreter, and a quarter more.
     assert!(["96MiB", "112MiB", "128MiB"].contains(&suggested.as_str()), "{suggested}");
-    assert!(page(&cluster, 1, &format!("/batches/{batch}")).await.contains(&format!("--memory {suggested}")));
+    assert!(
+        page(&cluster, 1, &format!("/batches/{batch}")).await.contains(&format!("Memory: <code>{suggested}"))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
