@@ -108,6 +108,7 @@ mod values;
 mod very_folder;
 mod views;
 mod warnings;
+mod watching;
 mod webhooks;
 mod words;
 mod workers;
