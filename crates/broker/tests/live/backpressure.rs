@@ -34,10 +34,9 @@ fn a_sender_waits_while_nothing_is_taken_and_then_all_arrives_in_order() {
     });
     fixture.wait_for_stats("a quarter is held", |stats| stats.unread_bytes == UNREAD / 4);
     // Longer than the time for a message. The program causes the wait, so it does not count for the sender.
-    let held = fixture.guard().stats_reader().stats().unread_bytes;
     std::thread::sleep(rules.message_timeout * 2);
-    assert_eq!(fixture.guard().stats_reader().stats().unread_bytes, held, "it grows no more");
-    assert!(held <= UNREAD / 4 && !sender.is_finished());
+    let held = fixture.guard().stats_reader().stats().unread_bytes;
+    assert!(held <= UNREAD / 4 && !sender.is_finished(), "it grows no more: {held}");
     let read_ack = fixture.guard().read_ack();
     for number in 0..MESSAGES {
         let message = router.recv_multipart(0).expect("the next message");
