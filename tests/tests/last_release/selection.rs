@@ -203,6 +203,14 @@ fn without_ages(text: &str) -> String {
     kept
 }
 
+/// What a command has shown, without the causes of failures, which 0.8.0 adds to its messages.
+fn without_causes(shown: &str) -> String {
+    let (out, messages) = shown.split_once("--- messages\n").expect("both streams");
+    let is_cause = |line: &&str| [" failed: ", " failed, such as "].iter().any(|words| line.contains(words));
+    let others: String = messages.split_inclusive('\n').filter(|line| !is_cause(line)).collect();
+    format!("{out}--- messages\n{others}")
+}
+
 /// The text without what differs between two clusters: ids, and the times and loads in JSON.
 fn masked(text: &str) -> String {
     let mut kept = String::new();
@@ -233,12 +241,14 @@ async fn both_versions_read_the_same_jobs() {
             let [before, now] = [old(), new()].map(|version| sample.run(&version.program, &typed));
             let is_equal = match command {
                 "jobs" => without_ages(&before.shown) == without_ages(&now.shown),
+                "job" | "wait" => before.shown == without_causes(&now.shown),
                 _ => before.shown == now.shown,
             };
             if !is_equal {
                 faults.push(format!("{typed}\n{}\n=== now\n{}", before.shown, now.shown));
             }
-            if WHOLE_IDS.contains(&words) && now.requests > before.requests {
+            let for_causes = if is_equal && before.shown != now.shown && command != "jobs" { 2 } else { 0 };
+            if WHOLE_IDS.contains(&words) && now.requests > before.requests + for_causes {
                 faults.push(format!("{typed}: {} requests, and {} before", now.requests, before.requests));
             }
         }
