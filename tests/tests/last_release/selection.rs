@@ -270,9 +270,17 @@ async fn both_versions_change_the_same_jobs() {
         if typed.contains(" $") && !typed.contains("${") {
             assert!(now.requests <= before.requests, "{typed}: {} for {}", now.requests, before.requests);
         }
-        // A job that is requeued runs until its node has stopped it.
+        // A job that is requeued runs until its node has stopped it. The node is drained, so it then stays queued.
+        let running = match typed {
+            "requeue $runs" => Some(3),
+            "requeue $running" => Some(1),
+            "requeue --name runs --json" => Some(0),
+            _ => None,
+        };
         eventually(&format!("the jobs are equal after {typed}"), async || {
-            (of_old.states().await == of_new.states().await).then_some(())
+            let states = of_old.states().await;
+            let count = states.iter().filter(|job| job.contains(r#" "running" "#)).count();
+            (running.is_none_or(|running| running == count) && states == of_new.states().await).then_some(())
         })
         .await;
     }
