@@ -32,6 +32,12 @@ pub(crate) struct Stream {
     pub(crate) tail: Option<usize>,
 }
 
+/// What is kept of a stream now, and the offset at which it goes on.
+struct SoFar {
+    kept: Vec<u8>,
+    offset: u64,
+}
+
 /// Prints a running job's output until the job has ended, with standard output and standard error kept apart.
 pub(crate) async fn both_streams(client: &Client, job: JobId, tail: Option<usize>) -> Result<(), Failure> {
     crate::terminal::interrupt::waits_for(&[job]);
@@ -57,15 +63,32 @@ impl Stream {
         self,
         client: &Client,
         print: fn(&[u8]) -> Result<(), Failure>,
-        mut is_raw: bool,
+        is_raw: bool,
     ) -> Result<(), Failure> {
-        let mut printed = None;
-        if let Some(lines) = self.tail {
-            printed = Some(self.print_end(client, print, lines).await?);
-            if !self.follows {
-                return Ok(());
-            }
+        let Some(lines) = self.tail else {
+            return self.print_from(client, print, is_raw, None).await.map(drop);
+        };
+        let before = self.so_far(client).await?;
+        print(last_lines(&before.kept, lines))?;
+        if !self.follows {
+            return Ok(());
         }
+        let end = self.print_from(client, print, is_raw, Some(before.offset)).await?;
+        // The job may have ended between the two requests. Its result has no offsets in standard error, so the node has sent nothing.
+        if self.is_stderr && end == before.offset && end > 0 {
+            print(added_since(&before.kept, &self.so_far(client).await?.kept))?;
+        }
+        Ok(())
+    }
+
+    /// Prints the stream from the offset `printed` on. Returns the offset of its end.
+    async fn print_from(
+        self,
+        client: &Client,
+        print: fn(&[u8]) -> Result<(), Failure>,
+        mut is_raw: bool,
+        mut printed: Option<u64>,
+    ) -> Result<u64, Failure> {
         loop {
             let path = self.path(printed, is_raw);
             let request = ApiRequest::get(&path).without_timeout();
@@ -90,7 +113,7 @@ impl Stream {
                         *printed += chunk.len() as u64;
                     }
                     Some(Err(cause)) => break cause,
-                    None => return Ok(()),
+                    None => return Ok(*printed),
                 }
             };
             if !self.can_go_on(client).await {
@@ -99,13 +122,7 @@ impl Stream {
         }
     }
 
-    /// Prints the last lines of what is there now. Returns the offset at which the stream goes on.
-    async fn print_end(
-        self,
-        client: &Client,
-        print: fn(&[u8]) -> Result<(), Failure>,
-        lines: usize,
-    ) -> Result<u64, Failure> {
+    async fn so_far(self, client: &Client) -> Result<SoFar, Failure> {
         let path = Self { follows: false, ..self }.path(None, false);
         let response = client.api.send(ApiRequest::get(&path).without_timeout()).await?;
         check_reached(&response)?;
@@ -113,9 +130,8 @@ impl Stream {
             number_in(&response, PRINTED_BYTES_HEADER).or(number_in(&response, TRUNCATED_HEADER));
         let kept =
             response.bytes().await.map_err(|cause| Failure::error(format!("reading the output: {cause}")))?;
-        print(last_lines(&kept, lines))?;
         // A node before 0.8.0 does not tell the length, so a long stream of it is repeated in part.
-        Ok(total_bytes.unwrap_or(kept.len() as u64))
+        Ok(SoFar { offset: total_bytes.unwrap_or(kept.len() as u64), kept: kept.into() })
     }
 
     fn path(self, from: Option<u64>, is_raw: bool) -> String {
@@ -150,6 +166,11 @@ fn number_in(response: &reqwest::Response, header: &str) -> Option<u64> {
     response.headers().get(header)?.to_str().ok()?.parse().ok()
 }
 
+/// What the `later` end of a stream has after its longest overlap with the `earlier` one.
+fn added_since<'a>(earlier: &[u8], later: &'a [u8]) -> &'a [u8] {
+    (0..earlier.len()).find_map(|start| later.strip_prefix(&earlier[start..])).unwrap_or(later)
+}
+
 /// The end of an output, as `tail -n` prints it.
 pub(crate) fn last_lines(output: &[u8], lines: usize) -> &[u8] {
     let bytes: usize = output.split_inclusive(|byte| *byte == b'\n').rev().take(lines).map(<[u8]>::len).sum();
@@ -159,6 +180,14 @@ pub(crate) fn last_lines(output: &[u8], lines: usize) -> &[u8] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_what_follows_the_overlap_is_added() {
+        for (later, added) in [("1\n2\n", ""), ("1\n2\n3\n", "3\n"), ("2\n3\n", "3\n"), ("8\n9\n", "8\n9\n")]
+        {
+            assert_eq!(added_since(b"1\n2\n", later.as_bytes()), added.as_bytes());
+        }
+    }
 
     #[test]
     fn the_last_lines_are_those_of_tail() {
