@@ -165,11 +165,7 @@ impl View<'_> {
                     text_of_bytes(now.memory_peak_bytes)
                 ]
             });
-            ordered(
-                row![node_of(job), self.since(began)],
-                usage,
-                row![cell(job.progress.text.as_ref().or(job.newest_line.as_ref()))],
-            )
+            ordered(row![node_of(job), self.since(began)], usage, row![cell(job.progress.text.as_ref())])
         })
     }
 
