@@ -131,7 +131,7 @@ objects! {
         /// With `results`: the names of the first 6 pictures of its result.
         #[serde(skip_serializing_if = "is_default")]
         pub pictures: Vec<String>,
-        /// While the job runs: the first members of the newest JSON object in its output.
+        /// With `results` and in a table, while the job runs: the first members of the newest JSON object in its output.
         #[serde(skip_serializing_if = "is_default")]
         pub newest_values: Vec<crate::Cell>,
     }

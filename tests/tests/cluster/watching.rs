@@ -94,7 +94,8 @@ async fn a_page_asks_a_node_once_for_the_lines_of_all_its_jobs() {
         })
         .await;
     }
-    assert!(asked() > 0);
+    let sent = |mark: &str| tap.search(&[cluster.port(2, "http")], mark.as_bytes()).1 > 0;
+    assert!(sent("/v1/usage?output=lines") && sent("/v1/usage?output=values"), "only a batch needs values");
 }
 
 #[tokio::test]

@@ -16,6 +16,7 @@ use crate::context::ApiContext;
 use crate::files::pictures;
 use crate::http::call::Call;
 use crate::http::response::{self, Reply, with_age};
+use crate::jobs::usage;
 use crate::limits::{RATE_ENDS, RATE_WINDOW_MS, SUMMARY_RUNNING, SUMMARY_STEPS};
 
 /// Most pictures of a listed job.
@@ -62,8 +63,12 @@ pub(crate) async fn summary(context: ApiContext, call: Call) -> Reply {
         suggested_memory_bytes: alike().filter_map(|item| item.suggested_memory_bytes).max(),
         warnings: warnings(all, &record, &view),
     };
-    crate::jobs::usage::add_to_steps(&context, &view, body.steps.iter_mut().collect(), &mut body.running)
-        .await;
+    if has_results {
+        usage::add_to_steps(&context, &view, body.steps.iter_mut().collect(), &mut body.running).await;
+    } else {
+        let shown = body.running.iter_mut().chain(body.steps.iter_mut().map(|step| &mut step.job));
+        usage::add(&context, &view, shown.collect()).await;
+    }
     Ok(with_age(response::json(&body), Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
 }
 

@@ -64,6 +64,13 @@ pub(crate) struct Question {
     pub(crate) forgotten: u64,
 }
 
+/// How much a node tells of the output of its attempts. Values can be many times as large as the rest of its answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum OutputDetail {
+    Lines,
+    Values,
+}
+
 /// What a node knows of a running attempt. Nodes before 0.8.0 send and read only the usage.
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct LiveAttempt {
@@ -83,7 +90,7 @@ pub(crate) type SharedAnswer = Arc<OnceCell<Arc<NodeUsage>>>;
 
 /// The answers of other nodes, each with the time of its question. Requests at the same time share one question.
 #[derive(Debug, Default)]
-pub(crate) struct UsageAnswers(pub(crate) BTreeMap<NodeId, (Instant, SharedAnswer)>);
+pub(crate) struct UsageAnswers(pub(crate) BTreeMap<(NodeId, OutputDetail), (Instant, SharedAnswer)>);
 
 /// Where the record of each item lies in a file with the output of a chunk.
 pub(crate) type RecordRanges = BTreeMap<u32, Range<u64>>;

@@ -16,7 +16,7 @@ use system::clock::wall_ms;
 use tokio::time::timeout;
 
 use crate::context::ApiContext;
-use crate::context::state::{LiveAttempt, NodeUsage, SharedAnswer, UsageAnswers};
+use crate::context::state::{LiveAttempt, NodeUsage, OutputDetail, SharedAnswer, UsageAnswers};
 use crate::http::response;
 
 /// Path at which a node says what its programs use.
@@ -31,16 +31,24 @@ const ASKED_NODES: usize = 256;
 const ANSWER_ATTEMPTS: usize = 4_096;
 const PRINTING_ATTEMPTS: usize = 1_024;
 const ANSWER_BYTES: usize = 256 * ANSWER_ATTEMPTS + newest::JSON_BYTES * PRINTING_ATTEMPTS;
-/// The query that asks for the output too. Nodes before 0.8.0 could not read an answer of that size.
-const WITH_OUTPUT: &str = "output=1";
+
+impl OutputDetail {
+    /// Nodes before 0.8.0 ask without a query, and could not read a larger answer.
+    fn query(self) -> &'static str {
+        match self {
+            Self::Lines => "output=lines",
+            Self::Values => "output=values",
+        }
+    }
+}
 
 impl UsageAnswers {
-    fn of(&mut self, node: NodeId) -> Option<SharedAnswer> {
+    fn of(&mut self, node: NodeId, detail: OutputDetail) -> Option<SharedAnswer> {
         self.0.retain(|_, (asked, _)| asked.elapsed() < ANSWER_KEPT);
         if self.0.len() < ASKED_NODES {
-            self.0.entry(node).or_insert_with(|| (Instant::now(), Arc::default()));
+            self.0.entry((node, detail)).or_insert_with(|| (Instant::now(), Arc::default()));
         }
-        self.0.get(&node).map(|(_, answer)| Arc::clone(answer))
+        self.0.get(&(node, detail)).map(|(_, answer)| Arc::clone(answer))
     }
 }
 
@@ -48,17 +56,23 @@ fn key(attempt: AttemptRef) -> String {
     format!("{}.{}", attempt.job, attempt.attempt)
 }
 
-/// Gives those of the jobs that run their `usage` and `newest_line`. Returns their newest values, by id.
-pub(crate) async fn add(
+/// Gives those of the jobs that run their `usage` and `newest_line`.
+pub(crate) async fn add(context: &ApiContext, view: &NodeView, jobs: Vec<&mut Job>) {
+    add_with(context, view, jobs, OutputDetail::Lines).await;
+}
+
+/// Returns the newest values by the id of their job, if `detail` asks for them.
+async fn add_with(
     context: &ApiContext,
     view: &NodeView,
     jobs: Vec<&mut Job>,
+    detail: OutputDetail,
 ) -> BTreeMap<String, Vec<Cell>> {
     let running = jobs.into_iter().filter_map(|job| Some((measured_attempt(view, job)?, job)));
     let running: Vec<_> = running.collect();
     let nodes: BTreeSet<NodeId> = running.iter().map(|((node, _), _)| *node).collect();
     let wanted: BTreeSet<AttemptRef> = running.iter().map(|((_, attempt), _)| *attempt).collect();
-    let answers = join_all(nodes.iter().map(|node| of_node(context, view, *node, &wanted))).await;
+    let answers = join_all(nodes.iter().map(|node| of_node(context, view, *node, detail, &wanted))).await;
     let answers: BTreeMap<NodeId, _> = nodes.into_iter().zip(answers).collect();
     let mut values = BTreeMap::new();
     for ((node, attempt), job) in running {
@@ -76,7 +90,7 @@ pub(crate) async fn add(
     values
 }
 
-/// The same for the steps of a batch, which get their `newest_values`, and for further jobs.
+/// Like [`add`] for the steps of a batch, which also get their `newest_values`, and for further jobs.
 pub(crate) async fn add_to_steps(
     context: &ApiContext,
     view: &NodeView,
@@ -84,7 +98,7 @@ pub(crate) async fn add_to_steps(
     further: &mut [Job],
 ) {
     let jobs = steps.iter_mut().map(|step| &mut step.job).chain(further);
-    let mut values = add(context, view, jobs.collect()).await;
+    let mut values = add_with(context, view, jobs.collect(), OutputDetail::Values).await;
     for step in steps {
         step.newest_values = values.remove(&step.job.id).unwrap_or_default();
     }
@@ -105,48 +119,44 @@ async fn of_node(
     context: &ApiContext,
     view: &NodeView,
     node: NodeId,
+    detail: OutputDetail,
     wanted: &BTreeSet<AttemptRef>,
 ) -> Option<Arc<NodeUsage>> {
     if node == view.node {
-        return Some(Arc::new(own(context, |attempt| wanted.contains(&attempt))));
+        return Some(Arc::new(own(context, |attempt| wanted.contains(&attempt).then_some(detail))));
     }
     if view.roster.iter().any(|load| load.id == node && !load.alive) {
         return None;
     }
     let http = &view.member(node)?.http;
-    let answer = context.state.usage.lock().of(node)?;
+    let answer = context.state.usage.lock().of(node, detail)?;
     let asked = async || {
-        Arc::new(timeout(ANSWER_TIMEOUT, ask(context, http)).await.ok().flatten().unwrap_or_default())
+        Arc::new(timeout(ANSWER_TIMEOUT, ask(context, http, detail)).await.ok().flatten().unwrap_or_default())
     };
     Some(Arc::clone(answer.get_or_init(asked).await))
 }
 
 /// `None` also for a node before 0.4.0, which lacks the path.
-async fn ask(context: &ApiContext, http: &str) -> Option<NodeUsage> {
-    let answer = context
-        .state
-        .client
-        .get(format!("{http}{PATH}?{WITH_OUTPUT}"))
-        .send()
-        .await
-        .ok()?
-        .error_for_status()
-        .ok()?;
+async fn ask(context: &ApiContext, http: &str, detail: OutputDetail) -> Option<NodeUsage> {
+    let request = context.state.client.get(format!("{http}{PATH}?{}", detail.query()));
+    let answer = request.send().await.ok()?.error_for_status().ok()?;
     serde_json::from_slice(&http_service::read_body(answer, ANSWER_BYTES).await.ok()??).ok()
 }
 
-fn own(context: &ApiContext, with_output: impl Fn(AttemptRef) -> bool) -> NodeUsage {
+fn own(context: &ApiContext, detail_of: impl Fn(AttemptRef) -> Option<OutputDetail>) -> NodeUsage {
     let outputs = &context.node.handle.outputs;
     let (mut all, mut printing) = (NodeUsage::new(), 0);
     for (attempt, usage) in outputs.usage().into_iter().take(ANSWER_ATTEMPTS) {
         let mut live = LiveAttempt { usage: json::usage(usage), ..LiveAttempt::default() };
         if printing < PRINTING_ATTEMPTS
-            && with_output(attempt)
+            && let Some(detail) = detail_of(attempt)
             && let Some(ends) = outputs.ends(attempt)
         {
             printing += 1;
             live.line = newest::line(&ends);
-            live.values = newest::values(&ends);
+            if detail == OutputDetail::Values {
+                live.values = newest::values(&ends);
+            }
         }
         all.insert(key(attempt), live);
     }
@@ -155,6 +165,7 @@ fn own(context: &ApiContext, with_output: impl Fn(AttemptRef) -> bool) -> NodeUs
 
 /// `GET /internal/v1/usage`.
 pub(crate) async fn get(State(context): State<ApiContext>, RawQuery(query): RawQuery) -> Response {
-    let with_output = query.as_deref() == Some(WITH_OUTPUT);
-    response::json(&own(&context, |_| with_output))
+    let mut details = [OutputDetail::Lines, OutputDetail::Values].into_iter();
+    let detail = details.find(|detail| query.as_deref() == Some(detail.query()));
+    response::json(&own(&context, |_| detail))
 }
