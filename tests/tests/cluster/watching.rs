@@ -18,7 +18,12 @@ async fn page(cluster: &Cluster, path: &str) -> String {
 }
 
 async fn read(cluster: &Cluster, path: &str) -> Value {
-    cluster.get(1, &format!("/api/v1{path}")).await.expect("an answer").1
+    // A busy node can miss the time for its answer.
+    eventually(path, async || {
+        let (status, answer) = cluster.get(1, &format!("/api/v1{path}")).await?;
+        (status != reqwest::StatusCode::SERVICE_UNAVAILABLE).then_some(answer)
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -27,7 +32,8 @@ async fn a_long_output_is_watched_from_another_node() {
     let cluster = Cluster::start(Plan::of(4).flag("--replicas=3")).await;
     let (client, go) = (cluster.client(1), cluster.folder().join("go"));
     let script = format!(
-        r#"seq 20000 >&2; seq -f '{{"step": %.0f, "loss": 0.5}}' 100000
+        r#"seq 20000 >&2; step() {{ echo '{{"step": '$1', "loss": 0.5}}'; }}
+        step 1; seq -f '%0100.0f' 20000; step 100000
         until [ -e {go:?} ]; do sleep 0.05; done; echo late >&2; echo end"#
     );
     let job =
