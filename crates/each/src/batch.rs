@@ -32,7 +32,9 @@ pub fn request(
         }
     }
     check_growth(&job, items, flags)?;
-    Jobs::new(job, None, items, flags, warnings)?.in_batch(batch, has_escapes)
+    let jobs = Jobs::new(job, None, items, flags, warnings)?;
+    jobs.warn_of_unused_names(warnings);
+    jobs.in_batch(batch, has_escapes)
 }
 
 /// A job is measured after it is made. In a server that is too late if it has a long cell in many places.

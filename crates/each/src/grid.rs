@@ -14,6 +14,8 @@ const GRID_BYTES: usize = 64 << 20;
 const CELL_BYTES: usize = 24;
 /// The longest end of a range. The difference of two such numbers fits into an `i128`.
 const NUMBER_BYTES: usize = 30;
+/// The most that a warning shows of an axis.
+const SHOWN_BYTES: usize = 200;
 
 /// What stands between two commas. Ranges are expanded only when the size of the whole grid is known.
 enum Entry {
@@ -106,11 +108,13 @@ impl Axis {
         }
         let mut entries = Vec::new();
         let mut unexpanded = None;
+        let mut typed = Vec::new();
         loop {
             let (cell, behind) = csv::first_cell(rest, ',').ok_or_else(|| {
                 format!("{name}: quotes must enclose a whole value; inside them, write a quote as \"\"")
             })?;
-            if rest.trim_start().starts_with('"') {
+            typed.push(&rest[..rest.len() - behind.len()]);
+            if is_quoted(rest) {
                 entries.push(Entry::Text(cell));
             } else if cell.is_empty() {
                 return Err(format!("{name}: a value is missing; write an empty one as \"\""));
@@ -136,6 +140,7 @@ impl Axis {
             );
             warnings.push(Message::new(text).of_flag("--grid").warning(WarningCode::TableCell));
         }
+        warnings.extend(unmatched_bracket(&name, &typed));
         Ok(Self { name, entries })
     }
 
@@ -190,6 +195,50 @@ impl Entry {
         };
         self.count() * (CELL_BYTES + longest)
     }
+}
+
+fn is_quoted(typed: &str) -> bool {
+    typed.trim_start().starts_with('"')
+}
+
+/// The brackets that a value opens, less those that it closes. Those in quotes are meant as they are.
+fn open_brackets(typed: &str) -> isize {
+    if is_quoted(typed) {
+        return 0;
+    }
+    typed.matches(['[', '(', '{']).count() as isize - typed.matches([']', ')', '}']).count() as isize
+}
+
+/// The warning about a list such as `[2,4]`, which its comma has cut apart. `typed` has what stands between the commas.
+fn unmatched_bracket(name: &str, typed: &[&str]) -> Option<Warning> {
+    let first = typed.iter().find(|value| open_brackets(value) != 0)?.trim();
+    let mut values = Vec::new();
+    let mut start = 0;
+    let mut open = 0;
+    for (index, value) in typed.iter().enumerate() {
+        open += open_brackets(value);
+        if open > 0 && index + 1 < typed.len() {
+            continue;
+        }
+        let joined = typed[start..=index].join(",");
+        if start == index && open == 0 {
+            values.push(joined);
+        } else {
+            values.push(format!("\"{}\"", joined.trim().replace('"', "\"\"")));
+        }
+        start = index + 1;
+        open = 0;
+    }
+    let mut axis = format!("{name}={}", values.join(","));
+    if axis.len() > SHOWN_BYTES {
+        axis = format!("{}…", text::truncated(&axis, SHOWN_BYTES));
+    }
+    let message = Message::new(safe(&format!(
+        "{name}: the value {} has an unmatched bracket, because every comma starts a new value; to keep a list together, write ",
+        text::truncated(first, SHOWN_BYTES)
+    )));
+    let message = message.ending(&safe(&axis), &safe(&text::quoted(&axis)));
+    Some(message.of_flag("--grid").warning(WarningCode::TableCell))
 }
 
 fn is_integer(text: &str) -> bool {

@@ -11,7 +11,7 @@ use super::columns::{self, ColumnLabels};
 use super::per_item::{self, OwnInputs};
 use super::placeholders::Placeholders;
 use super::{
-    Items, PlaceholderFlags, add_line_argument, are_in, line_as_code, positions, replaced_in, script,
+    Items, PlaceholderFlags, add_line_argument, are_in, line_as_code, positions, replaced_in, script, texts,
     unreplaced_part,
 };
 use crate::{Message, Warning};
@@ -163,6 +163,35 @@ impl<'a> Jobs<'a> {
             self.template.extend(self.fixed.remove_entry(name));
         }
         self.inputs = inputs;
+    }
+
+    /// Warns of each name of a grid that makes no difference to the jobs. A table often has further columns on purpose.
+    /// The jobs must have [their inputs](Self::set_inputs).
+    pub fn warn_of_unused_names(&self, warnings: &mut Vec<Warning>) {
+        if !self.items.is_grid() {
+            return;
+        }
+        let mut used: Vec<&str> = self.inputs.paths.iter().map(String::as_str).collect();
+        used.extend(self.input_from.iter().flat_map(texts));
+        for (name, value) in &self.template {
+            // A program does not see its labels.
+            if name != "labels" {
+                used.extend(texts(value));
+            }
+        }
+        if let Payload::Filled(text) = &self.payload {
+            used.push(text);
+        }
+        let used = used.join("\n");
+        for (column, placeholder) in self.placeholders.whole().enumerate() {
+            if !self.placeholders.has_column(column, &used) {
+                let name = &self.items.names()[column];
+                let text =
+                    format!("the jobs do not get {name}, because the command does not have {placeholder}");
+                warnings
+                    .push(Message::new(safe(&text)).of_flag("--grid").warning(WarningCode::UnusedParameter));
+            }
+        }
     }
 
     /// The refusal of jobs that do not fit into a request.

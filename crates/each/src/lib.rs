@@ -170,10 +170,14 @@ fn lines(text: &str, null: bool) -> Result<Vec<String>, Message> {
 
 fn table(text: &str, format: &Format, warnings: &mut Vec<Warning>) -> Result<Table, Message> {
     let mut table = Table::parse(text)?;
+    let mut found = Vec::new();
     if format.decimal_point {
+        found.extend(table.thousands_warning());
         table.use_decimal_points();
     }
-    for text in table.restore_formulas().into_iter().chain(odd_rows::warnings(&table)) {
+    found.extend(table.restore_formulas());
+    found.extend(odd_rows::warnings(&table));
+    for text in found {
         warnings.push(Message::new(text).of_file(&format.file).warning(WarningCode::TableCell));
     }
     if let Some((name, cell)) = table.first_decimal_comma() {

@@ -134,6 +134,12 @@ impl Placeholders {
         self.0.iter().map(|one| used.contains(&one.text.as_str())).collect()
     }
 
+    /// Whether the cell of this column, or a part of it, stands in the text.
+    pub(super) fn has_column(&self, column: usize, text: &str) -> bool {
+        let is_in = self.each_is_in(text);
+        self.0.iter().zip(is_in).any(|(one, is_in)| is_in && one.column == Some(column))
+    }
+
     /// For each placeholder, how often it stands in the text at most.
     pub(super) fn counts_in(&self, text: &str) -> Vec<usize> {
         self.0.iter().map(|one| text.matches(&one.text).count()).collect()

@@ -1,5 +1,7 @@
 //! Reads a table of parameters as spreadsheets save it: the names of the columns, then a row for each job.
 
+use core::net::Ipv4Addr;
+
 use api_types::chunk::LIST_ITEMS;
 use api_types::csv::{self, Reader, Row, SEPARATORS};
 use protocol::limits::BATCH_JOBS;
@@ -11,6 +13,8 @@ use crate::Message;
 const RESULT_COLUMNS: [&str; 3] = ["state", "exit_code", "seconds"];
 /// The most that a message shows of a cell by which it names a row.
 const SHOWN_BYTES: usize = 40;
+/// Most cells that one warning names.
+const NAMED_CELLS: usize = 3;
 
 /// The columns that have a name. Each row has a cell for each of them.
 #[derive(Debug, PartialEq, Eq)]
@@ -119,11 +123,49 @@ impl Table {
         cells.find(|(_, cell)| csv::has_decimal_comma(cell))
     }
 
+    /// The warning about cells such as `25.000`, for a table whose decimal separator is the comma.
+    pub(super) fn thousands_warning(&self) -> Option<String> {
+        let mut named = Vec::new();
+        let mut count = 0;
+        for row in &self.rows {
+            for (name, cell) in self.names.iter().zip(&row.cells).filter(|(_, cell)| has_thousands(cell)) {
+                count += 1;
+                if count <= NAMED_CELLS {
+                    named.push(format!(
+                        "{} (line {}, column {name})",
+                        text::truncated(cell, SHOWN_BYTES),
+                        row.line
+                    ));
+                }
+            }
+        }
+        if count == 0 {
+            return None;
+        }
+        let more =
+            if count > NAMED_CELLS { format!(" and {} more", count - NAMED_CELLS) } else { String::new() };
+        Some(safe(&format!(
+            "a point between thousands is not removed, so programs may misread {}{more}; save the table without thousands separators",
+            named.join(", ")
+        )))
+    }
+
     /// Turns `0,5` into `0.5` in all cells.
     pub(super) fn use_decimal_points(&mut self) {
         let cells = self.rows.iter_mut().flat_map(|row| &mut row.cells);
         cells.filter(|cell| csv::has_decimal_comma(cell)).for_each(|cell| *cell = cell.replace(',', "."));
     }
+}
+
+/// Whether a cell is a number with points between groups of three digits, such as `25.000` or `1.234,5`.
+fn has_thousands(cell: &str) -> bool {
+    let are_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let number = cell.strip_prefix(['-', '+']).unwrap_or(cell);
+    let (whole, fraction) = number.split_once(',').unwrap_or((number, "0"));
+    let Some((first, groups)) = whole.split_once('.') else { return false };
+    let is_first_group = are_digits(first) && first.len() <= 3 && !first.starts_with('0');
+    let are_groups = groups.split('.').all(|group| group.len() == 3 && are_digits(group));
+    is_first_group && are_groups && are_digits(fraction) && cell.parse::<Ipv4Addr>().is_err()
 }
 
 /// The separator of a first line `sep=;`, which Excel understands, and the text from the end of that line on.
@@ -235,5 +277,21 @@ mod tests {
             let refusal = Table::parse(text).unwrap_err().with_flags;
             assert!(refusal.contains(cause), "{cause}: {refusal}");
         }
+    }
+
+    #[test]
+    fn points_between_thousands_are_named() {
+        for cell in ["25.000", "1.234,5", "-1.000.000.000"] {
+            assert!(has_thousands(cell), "{cell}");
+        }
+        for cell in ["0.125", "1234.567", "1,500", "2.50", "1.2.3", "24.12.2026", "192.168.100.200", "a.png"]
+        {
+            assert!(!has_thousands(cell), "{cell}");
+        }
+        let warning =
+            Table::parse("a;b\n1,5;25.000\n1.001;1.002\n1.003;7\n").unwrap().thousands_warning().unwrap();
+        assert!(warning.contains(
+            "25.000 (line 2, column b), 1.001 (line 3, column a), 1.002 (line 3, column b) and 1 more"
+        ));
     }
 }

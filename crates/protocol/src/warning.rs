@@ -124,6 +124,8 @@ codes! {
     LineAsCode "line-as-code",
     /// A row or cell of a table of parameters looks wrong.
     TableCell "table-cell",
+    /// No job gets a parameter of a grid.
+    UnusedParameter "unused-parameter",
     /// A name selects jobs of several batches.
     SeveralBatches "several-batches",
     /// A name means a job that did not succeed together with a later one.

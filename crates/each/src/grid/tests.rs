@@ -95,3 +95,36 @@ fn a_refusal_of_the_jobs_speaks_of_the_grid() {
         assert!(refused.with_flags.starts_with(start) && !refused.plain.contains("--"), "{refused:?}");
     }
 }
+
+#[test]
+fn a_list_that_commas_cut_apart_gets_its_quoted_form() {
+    for (axis, quoted) in [
+        ("size=[2,4],[4,8]", Some(r#"size="[2,4]","[4,8]""#)),
+        ("size=1,((2, 4),8),f(3)", Some(r#"size=1,"((2, 4),8)",f(3)"#)),
+        ("size=a),(b", Some(r#"size="a)","(b""#)),
+        (r#"size="[2,4]","(",[3],f(x)"#, None),
+    ] {
+        let mut warnings = Vec::new();
+        Items::grid(&[axis], false, &mut warnings).unwrap();
+        let advice = warnings.first().and_then(|warning| warning.message.plain.split_once(", write "));
+        assert_eq!(advice.map(|(_, form)| form), quoted, "{axis}");
+    }
+}
+
+#[test]
+fn each_name_that_reaches_no_job_gets_a_warning() {
+    for (job, unused) in [
+        (json!({"payload": "fit {a}", "labels": {"name": "{b}"}}), &["b", "c"][..]),
+        (json!({"payload": "fit", "args": ["{a}"], "env": {"B": "{b}"}, "memory": "{c}G"}), &[]),
+        (json!({"payload": "fit $1"}), &[]),
+    ] {
+        let mut job = job.as_object().unwrap().clone();
+        job.insert("class".into(), "sh".into());
+        let mut warnings = Vec::new();
+        let items = grid(&["a=1,2", "b=1,2", "c=1"]).unwrap();
+        crate::request(job, &items, &PlaceholderFlags::default(), true, &mut warnings).unwrap();
+        let named: Vec<&str> =
+            warnings.iter().filter_map(|warning| warning.message.plain.split([' ', ',']).nth(5)).collect();
+        assert_eq!(named, unused);
+    }
+}

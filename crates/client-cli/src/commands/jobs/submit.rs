@@ -115,6 +115,10 @@ async fn submit_each(
     if !own_inputs.is_empty() {
         items::add_inputs(client, &mut jobs, own_inputs, &flags.options.files.exclude).await?;
     }
+    items::with_warnings(|found| {
+        jobs.warn_of_unused_names(found);
+        Ok(())
+    })?;
     let mut older = None;
     if let Some(packing) = packing {
         batch = packing.pack(&jobs, batch, system::clock::wall_ms())?;
