@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from understudy import Cluster, JobFailed
+from understudy import Cluster, ClusterWarning, JobFailed
 
 SLOTS = 2
 
@@ -118,7 +118,8 @@ def test_a_later_job_gets_the_files_of_chunks_under_their_names(plain):
 
 
 def test_outputs_in_a_workdir_are_kept_beside_a_failed_call(plain):
-    batch = plain.batch(lambda n: write_own(2 // n), [1, 0], chunksize=2, outputs="2.txt", workdir=".")
+    with pytest.warns(ClusterWarning, match="same-output"):
+        batch = plain.batch(lambda n: write_own(2 // n), [1, 0], chunksize=2, outputs="2.txt", workdir=".")
     assert batch[0].save("saved") == [Path("saved/2.txt")]
 
 

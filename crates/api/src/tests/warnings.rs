@@ -371,3 +371,24 @@ async fn inputs_from_jobs_with_one_output_get_a_warning_unless_it_is_left_out_or
         assert_eq!(has_warning(post(&app, "/pipelines", json!({"steps": steps})).await), expected);
     }
 }
+
+#[tokio::test]
+async fn jobs_that_may_write_one_file_at_once_get_a_warning() {
+    let (app, _node) = start();
+    let turns = json!({"limits": {"key": "k", "concurrency": 1}});
+    for (first, second, expected) in [
+        (json!({}), json!({}), true),
+        (json!({}), turns.clone(), true),
+        (turns.clone(), turns, false),
+        (json!({}), json!({"workdir": "/other"}), false),
+        (json!({}), json!({"outputs": ["b.json"]}), false),
+        (json!({"outputs": ["out", "*.json"]}), json!({"outputs": ["out", "*.json"]}), false),
+        (json!({"ref": "first"}), json!({"after": ["#first"]}), false),
+        (json!({"nodes": ["a"]}), json!({"nodes": ["b"]}), false),
+    ] {
+        let common = json!({"class": "sh", "workdir": "/srv", "outputs": ["a.json"]});
+        let batch = json!({"common": common, "jobs": [first, second]});
+        let answer = post(&app, "/jobs/batch", batch.clone()).await;
+        assert_eq!(codes(&answer).contains(&"same-output"), expected, "{batch}");
+    }
+}

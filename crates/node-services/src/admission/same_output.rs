@@ -1,10 +1,13 @@
 //! Finds result files that several jobs declare under one name, and that one job takes as inputs. That job fails if they differ, but
 //! only after all of them have run. It is not refused, because equal files are no conflict and folders are merged.
+//!
+//! Also finds jobs that write such a file in one `workdir` at the same time, so that each may get the result of another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use api_types::chunk::Plan;
 use file_store::search::{self, Child, Children};
 use master::Ledger;
 use protocol::inputs::InputSource;
@@ -16,7 +19,9 @@ use crate::limits::COMPARED_OUTPUTS;
 /// The warning about the first such file.
 pub(super) async fn warning(client: &NodeClient, request: &Request) -> Option<Warning> {
     let has_sources = |job: &Arc<JobSpec>| !job.extensions.input_from.is_empty() || !needs(job).is_empty();
-    if !request.jobs().iter().any(has_sources) {
+    let may_share =
+        |job: &Arc<JobSpec>| job.extensions.workdir.is_some() && !job.extensions.outputs.is_empty();
+    if !request.jobs().iter().any(|job| has_sources(job) || may_share(job)) {
         return None;
     }
     let first = match request {
@@ -29,7 +34,7 @@ pub(super) async fn warning(client: &NodeClient, request: &Request) -> Option<Wa
         ledger: client.view().await.ok()?.ledger,
         new_jobs: first.following(request.jobs().len()).zip(request.jobs().iter().cloned()).collect(),
     };
-    let find = move || search.in_jobs().or_else(|| search.in_steps());
+    let find = move || search.in_workdirs().or_else(|| search.in_jobs()).or_else(|| search.in_steps());
     let text = tokio::task::spawn_blocking(find).await.ok()??;
     Some(WarningCode::SameOutput.with(text))
 }
@@ -40,7 +45,52 @@ struct Search {
     new_jobs: BTreeMap<JobId, Arc<JobSpec>>,
 }
 
+/// Jobs for which this is equal may use one folder at the same time.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Place<'a> {
+    folder: &'a str,
+    /// Jobs that name different nodes may have different folders under one path.
+    nodes: &'a [String],
+    /// Jobs with different parents may wait for each other.
+    parents: Vec<JobId>,
+}
+
 impl Search {
+    fn in_workdirs(&self) -> Option<String> {
+        let mut writers: BTreeMap<(Place<'_>, String), (JobId, &JobSpec)> = BTreeMap::new();
+        let mut left = COMPARED_OUTPUTS;
+        for (id, job) in &self.new_jobs {
+            let extensions = &job.extensions;
+            let Some(folder) = extensions.workdir.as_deref() else { continue };
+            let nodes = if job.bound_folder().is_some() { &[][..] } else { &extensions.nodes };
+            let place =
+                Place { folder, nodes, parents: extensions.after.iter().map(|parent| parent.job).collect() };
+            for name in written_outputs(job) {
+                left = left.checked_sub(1)?;
+                if !is_one_file(job, &name) {
+                    continue;
+                }
+                let is_shared = match &extensions.step {
+                    Some(step) => {
+                        step.unexpanded().is_some() && extensions.items.len() != 1 && !take_turns(job, job)
+                    }
+                    None => {
+                        let (first, other) =
+                            *writers.entry((place.clone(), name.clone())).or_insert((*id, job));
+                        first != *id && !take_turns(job, other)
+                    }
+                };
+                if is_shared {
+                    let cause = format!(
+                        "several jobs write {name} in {folder}, so a job may get the result of another"
+                    );
+                    return Some(with_advice(&cause, &name));
+                }
+            }
+        }
+        None
+    }
+
     fn in_jobs(&self) -> Option<String> {
         let mut checked = BTreeSet::new();
         let mut left = COMPARED_OUTPUTS;
@@ -104,6 +154,20 @@ impl Search {
     }
 }
 
+/// The outputs of a job, or of the items of a chunk. Those run one after another.
+fn written_outputs(job: &JobSpec) -> Vec<String> {
+    match Plan::parse(&job.payload) {
+        Some(plan) => plan.items.into_iter().flat_map(|item| item.outputs).collect(),
+        None => job.extensions.outputs.clone(),
+    }
+}
+
+/// Whether a common limit lets only one of these jobs run at a time.
+fn take_turns(one: &JobSpec, other: &JobSpec) -> bool {
+    let limits = &one.extensions.limits;
+    limits.as_ref().is_some_and(|limits| limits.concurrency == Some(1)) && *limits == other.extensions.limits
+}
+
 fn needs(job: &JobSpec) -> &[InputSource] {
     job.extensions.step.as_ref().map_or(&[], |step| &step.needs)
 }
@@ -134,9 +198,15 @@ fn selects(pattern: &str, file: &Path) -> bool {
 }
 
 fn text(writers: &str, name: &str) -> String {
+    let cause = format!(
+        "{writers} have the output {name}, so the job that takes their results will fail if these files differ"
+    );
+    with_advice(&cause, name)
+}
+
+fn with_advice(cause: &str, name: &str) -> String {
     let (stem, extension) = name.rsplit_once('.').unwrap_or_default();
     format!(
-        "{writers} have the output {name}, so the job that takes their results will fail if these files differ; put the \
-         item or its parameters into the name, as in {stem}-{{}}.{extension} or {stem}-{{seed}}.{extension}"
+        "{cause}; put the item or its parameters into the name, as in {stem}-{{}}.{extension} or {stem}-{{seed}}.{extension}"
     )
 }
