@@ -112,6 +112,7 @@ def test_a_table_has_the_values_of_single_calls_and_says_which_are_missing(url):
     cells = [(row["call"], row["value.printed"], row["value.k1"]) for row in rows]
     assert cells == [("fit(0)", "0", ""), ("fit(2)", "", "0.5"), ("fit(70)", "", "0.5")]
     assert rows[1]["output"] == '{"printed": 2}'
+    assert list(rows[1].items())[-1] == ("parameter.n", "2")
     assert "too large" in said and "value.…" not in rows[0]
     (row,), said = table([1, 2], chunksize=2)
     assert "value.printed" not in row and "chunksize=1" in said

@@ -2,31 +2,34 @@
 
 use text::{parse_time, plain_text};
 
-use crate::{ITEM_LABEL, Job, VALUE_PREFIX, Values, cells_of, csv};
+use crate::{Cell, ITEM_LABEL, Job, PARAMETER_PREFIX, VALUE_PREFIX, Values, cells_of, csv};
 
 /// The columns behind the parameters.
 const RESULT_COLUMNS: [&str; 6] = ["output", "state", "exit_code", "seconds", "error", "id"];
 /// Longest output in a cell. Spreadsheets take 32,767 characters.
 pub const CELL_CHARS: usize = 32_000;
-/// Most different names of values in a table.
+/// Most different names of values in a table, and of the arguments of Python calls.
 pub const VALUE_COLUMNS: usize = 1_000;
+const JSON_MINUS_INFINITY: &str = "-Infinity";
+const PYTHON_MINUS_INFINITY: &str = "-inf";
 
 /// The columns of a table. They are collected from all jobs before the first row is written.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ResultTable {
     separator: char,
     parameters: Vec<String>,
     /// The item is the last column, because scripts rely on the positions of the others.
     has_items: bool,
-    /// Columns that follow on request: the calls of Python functions, and the names of values.
+    /// Columns that follow on request: the calls of Python functions, the names of values, and those of the calls' arguments.
     has_calls: bool,
     values: Vec<String>,
+    arguments: Vec<String>,
 }
 
 impl ResultTable {
     #[must_use]
     pub fn new(separator: char) -> Self {
-        Self { separator, parameters: Vec::new(), has_items: false, has_calls: false, values: Vec::new() }
+        Self { separator, ..Self::default() }
     }
 
     /// Adds the columns that a job needs, and returns the number of all parameters.
@@ -51,6 +54,11 @@ impl ResultTable {
                 self.values.push(cell.name.clone());
             }
         }
+        for cell in &values.arguments {
+            if self.arguments.len() < VALUE_COLUMNS && !self.arguments.contains(&cell.name) {
+                self.arguments.push(cell.name.clone());
+            }
+        }
         if self.values.len() > VALUE_COLUMNS {
             return Err(format!("the values of the jobs have more than {VALUE_COLUMNS} different names"));
         }
@@ -60,14 +68,18 @@ impl ResultTable {
     /// The cells of those columns, which continue the [row](Self::row) of a job.
     #[must_use]
     pub fn value_cells(&self, values: &Values) -> String {
-        let mut cells = vec![None];
+        let mut cells = vec![String::new()];
         if self.has_calls {
-            cells.extend([values.call.clone(), values.returned.clone()]);
+            cells.push(self.harmless(values.call.as_deref().unwrap_or_default()));
+            cells.push(self.value(values.returned.as_deref().unwrap_or_default(), PYTHON_MINUS_INFINITY));
         }
-        for name in &self.values {
-            cells.push(values.members.iter().find(|cell| cell.name == *name).map(|cell| cell.text.clone()));
+        cells.extend(
+            self.values.iter().map(|name| self.value(text_of(&values.members, name), JSON_MINUS_INFINITY)),
+        );
+        for name in &self.arguments {
+            cells.push(self.value(text_of(&values.arguments, name), PYTHON_MINUS_INFINITY));
         }
-        self.line(cells.into_iter().map(Option::unwrap_or_default))
+        csv::row(cells, self.separator)
     }
 
     /// The first line. Parameters keep their names, so a column of the result may need another one.
@@ -82,6 +94,7 @@ impl ResultTable {
             others.extend(["call".into(), "value".into()]);
         }
         others.extend(self.values.iter().map(|name| format!("{VALUE_PREFIX}{name}")));
+        others.extend(self.arguments.iter().map(|name| format!("{PARAMETER_PREFIX}{name}")));
         for mut name in others {
             while names.contains(&name) {
                 name.insert_str(0, "job_");
@@ -102,20 +115,30 @@ impl ResultTable {
         (self.line(cells.chain(result_cells(job, output)).chain(item)), is_cut)
     }
 
-    /// Writes cells so that neither a spreadsheet nor a terminal acts on them.
     fn line(&self, cells: impl Iterator<Item = String>) -> String {
-        let harmless = |cell: String| {
-            let mut visible = String::with_capacity(cell.len());
-            for c in cell.chars() {
-                match c.is_control() && !"\n\t".contains(c) {
-                    true => visible.extend(c.escape_default()),
-                    false => visible.push(c),
-                }
-            }
-            csv::without_formula(&visible, self.separator)
-        };
-        csv::row(cells.map(harmless), self.separator)
+        csv::row(cells.map(|cell| self.harmless(&cell)), self.separator)
     }
+
+    /// Minus infinity is the only number that looks like a formula. With an apostrophe, pandas and R take its column for text.
+    fn value(&self, cell: &str, minus_infinity: &str) -> String {
+        if cell == minus_infinity { cell.to_string() } else { self.harmless(cell) }
+    }
+
+    /// Writes a cell so that neither a spreadsheet nor a terminal acts on it.
+    fn harmless(&self, cell: &str) -> String {
+        let mut visible = String::with_capacity(cell.len());
+        for c in cell.chars() {
+            match c.is_control() && !"\n\t".contains(c) {
+                true => visible.extend(c.escape_default()),
+                false => visible.push(c),
+            }
+        }
+        csv::without_formula(&visible, self.separator)
+    }
+}
+
+fn text_of<'a>(cells: &'a [Cell], name: &str) -> &'a str {
+    cells.iter().find(|cell| cell.name == name).map_or("", |cell| &cell.text)
 }
 
 /// The row that a job was made of. For another job its labels and its command.
