@@ -298,7 +298,10 @@ impl BatchPage {
     }
 
     fn warnings(&self) -> Warnings {
-        Warnings::new(&self.summary.warnings, None)
+        let mut warnings = Warnings::new(&self.summary.warnings, None);
+        let discarded = api_types::DiscardedFiles::warning(&self.summary.left_behind);
+        warnings.add(discarded.into_iter().map(Into::into).collect());
+        warnings
     }
 
     /// The counts that the page leads with.

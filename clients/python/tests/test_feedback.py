@@ -121,8 +121,8 @@ def test_caches_and_kept_outputs_are_not_discarded_files(cluster):
 
     for chunksize in (1, 2):
         cluster.batch(tidy, "ab", chunksize=chunksize, outputs=["kept"]).results()
-    source = (Path(__file__).parents[3] / "crates/executor/src/plan/warnings.rs").read_text()
-    assert json.loads(re.search(r"const CACHES.* = (.*);", source)[1]) == list(_feedback.CACHES)
+    source = (Path(__file__).parents[3] / "crates/protocol/src/warning.rs").read_text()
+    assert json.loads(re.search(r"fn is_cache.*\s+(\[.*\])", source)[1]) == list(_feedback.CACHES)
 
 
 def test_a_warning_that_is_an_exception_ends_joblib(cluster, monkeypatch):

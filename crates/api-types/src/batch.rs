@@ -98,6 +98,9 @@ objects! {
         /// Those of its jobs: one for each code, with their number in the text.
         #[serde(skip_serializing_if = "is_default")]
         pub warnings: Vec<crate::Warning>,
+        /// Files that were deleted with the folders of the first 20 succeeded items, if those have no result files.
+        #[serde(skip_serializing_if = "is_default")]
+        pub left_behind: Vec<String>,
     }
 
     /// Jobs of a batch that follow each other.

@@ -1,6 +1,8 @@
 //! The items of a batch. An item is a job, or one line of a chunk in the form of the job that it would be without `--chunk`.
 
 mod chunk_items;
+mod gaps;
+mod order;
 mod table;
 mod values;
 
@@ -13,6 +15,8 @@ use protocol::limits::BATCH_JOBS;
 
 use crate::{Job, is_default};
 pub use chunk_items::{ChunkItems, ItemOutput, chunk_size};
+pub use gaps::{DiscardedFiles, MissingValues, ValuesOfRow};
+pub use order::CellOrder;
 pub use table::*;
 pub use values::*;
 

@@ -22,6 +22,12 @@ pub fn weight_bytes(warnings: &[Warning]) -> usize {
     warnings.iter().map(|warning| warning.code.len() + warning.text.len() + size_of::<Warning>()).sum()
 }
 
+/// Whether a job has left this name only because a tool fills such a folder in `HOME`.
+#[must_use]
+pub fn is_cache(name: &str) -> bool {
+    ["go", "nltk_data", "node_modules", "scikit_learn_data", "snap"].contains(&name)
+}
+
 macro_rules! codes {
     ($($(#[$doc:meta])* $variant:ident $name:literal,)*) => {
         /// What a warning is about. Users silence warnings by these names, so a released one must not change.

@@ -97,3 +97,30 @@ async fn the_table_sorts_past_its_first_page_and_names_what_it_leaves_out() {
     assert_eq!(end["omissions"], json!(omissions));
     assert!(api(&shell, "results.csv?values").contains(",value.own60\n"));
 }
+
+#[tokio::test]
+async fn missing_values_and_deleted_files_are_named_in_every_view() {
+    let shell = Shell::beside(Plan::of(1)).await;
+    shell.write("work", r#": > model.pt; echo '{"loss": 1}'; [ $1 != 2 ] || echo saved"#);
+    for (flags, is_deleted) in [
+        ("", true),
+        ("--chunk 2", true),
+        ("--output model.pt", false),
+        ("--output model.pt --chunk 2", false),
+    ] {
+        shell.printed(&format!("u submit sh --script work --grid i=1..3 {flags} --print-batch > batch"));
+        let said = shell.run("u output $(cat batch) --csv --values --follow").2;
+        assert!(said.contains("values are missing in 1 row"), "{flags}: {said}");
+        assert_eq!(said.matches("[files-discarded]").count(), usize::from(is_deleted), "{flags}: {said}");
+        for jobs in ["--batch $(cat batch)", "$(cat batch)"] {
+            assert_eq!(shell.run(&format!("u wait {jobs}")).2, "", "cron mails every word");
+            assert_eq!(
+                shell.run(&format!("u wait --verbose {jobs}")).2.contains("model.pt"),
+                is_deleted,
+                "{flags}"
+            );
+        }
+        let omission = "values are missing in 1 row: in number 2, the output does not end with a JSON object";
+        assert_eq!(table(&shell, "")["omissions"], json!([omission]));
+    }
+}

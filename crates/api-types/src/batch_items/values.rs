@@ -182,7 +182,17 @@ fn of_line(line: &[u8]) -> Result<Vec<Cell>, String> {
     if !line.starts_with('{') || !line.ends_with('}') {
         return Ok(Vec::new());
     }
-    members_of(line).map_err(|_| r#"the last line is not JSON such as {"loss": 0.3}"#.to_string())
+    members_of(line).map_err(|_| {
+        if is_python_repr(line) {
+            return "the last line is not JSON, but a Python dictionary; print it with json.dumps"
+                .to_string();
+        }
+        r#"the last line is not JSON such as {"loss": 0.3}"#.to_string()
+    })
+}
+
+fn is_python_repr(text: &str) -> bool {
+    text.trim_start().starts_with("{'")
 }
 
 fn of_file(bytes: &[u8]) -> Result<Vec<Cell>, String> {
@@ -192,6 +202,9 @@ fn of_file(bytes: &[u8]) -> Result<Vec<Cell>, String> {
     let json = text::file::text(bytes).map_err(|cause| format!("the file cannot be read: {cause}"))?;
     if json.len() > VALUES_BYTES {
         return Err(too_large("the file"));
+    }
+    if is_python_repr(&json) {
+        return Err("the file is not JSON, but a Python dictionary; write it with json.dumps".into());
     }
     members_of(&json).map_err(|error| format!("the file is not a JSON object; see its line {}", error.line()))
 }

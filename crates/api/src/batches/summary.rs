@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api_types::{BATCH_PARTS, BatchNode, BatchPart, BatchStep, BatchSummary};
+use api_types::{BATCH_PARTS, BatchNode, BatchPart, BatchStep, BatchSummary, DiscardedFiles, ItemOutput};
 use http_service::Problem;
 use node::{NodeView, json};
 use node_services::batch_items::{Item, Items};
@@ -11,6 +11,7 @@ use protocol::{BatchRecord, JobState, NodeId};
 use system::clock::wall_ms;
 use tokio::time::Instant;
 
+use super::items::reader::{ItemQuery, ItemReader};
 use super::{batch_json, failing_nodes, find_or_stale};
 use crate::context::ApiContext;
 use crate::files::pictures;
@@ -21,6 +22,8 @@ use crate::limits::{RATE_ENDS, RATE_WINDOW_MS, SUMMARY_RUNNING, SUMMARY_STEPS};
 
 /// Most pictures of a listed job.
 const STEP_PICTURES: usize = 6;
+/// Most items that are searched for discarded files.
+const SAMPLED_ITEMS: usize = 20;
 /// A part has the first of these states that one of its jobs has.
 const WORST_FIRST: [JobState; 7] = {
     use JobState::*;
@@ -62,6 +65,7 @@ pub(crate) async fn summary(context: ApiContext, call: Call) -> Reply {
         memory_peak_bytes: alike().filter_map(|item| item.memory_peak_bytes).max(),
         suggested_memory_bytes: alike().filter_map(|item| item.suggested_memory_bytes).max(),
         warnings: warnings(all, &record, &view),
+        left_behind: Box::pin(left_behind(&context, &view, &record, all)).await.unwrap_or_default(),
     };
     if has_results {
         usage::add_to_steps(&context, &view, body.steps.iter_mut().collect(), &mut body.running).await;
@@ -102,6 +106,31 @@ fn warnings(items: &[Item], record: &BatchRecord, view: &NodeView) -> Vec<api_ty
         counts.add([node_services::admission::warnings::stale_final(record)]);
     }
     counts.finish()
+}
+
+/// Only whole jobs name such files, so a few stand for all.
+async fn left_behind(
+    context: &ApiContext,
+    view: &NodeView,
+    record: &BatchRecord,
+    items: &[Item],
+) -> Result<Vec<String>, Problem> {
+    let succeeded = items.iter().filter(|item| item.state == JobState::Succeeded && item.step.is_none());
+    let jobs: Vec<Item> = succeeded.take(SAMPLED_ITEMS).cloned().collect();
+    // The items of a chunk name their files in any case, and their output may be on another node.
+    let output =
+        if jobs.iter().any(|job| job.chunk.is_some()) { ItemOutput::None } else { ItemOutput::Whole };
+    let query = ItemQuery { is_stale: true, ..ItemQuery::download(output) };
+    let mut reader = ItemReader::of_jobs(context.clone(), view.clone(), record, jobs, query).await?;
+    let mut discarded = DiscardedFiles::default();
+    for _ in 0..SAMPLED_ITEMS {
+        let Some(item) = reader.next().await? else { break };
+        discarded.add(&item);
+        if discarded.is_decided() {
+            break;
+        }
+    }
+    Ok(discarded.names())
 }
 
 fn part(items: &[Item]) -> Option<BatchPart> {

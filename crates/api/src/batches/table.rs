@@ -1,10 +1,12 @@
 //! `GET /batches/{id}/table`: the items of a batch with parameters and values, sorted by one column.
 
-mod order;
 mod plot;
 mod scan;
 
-use api_types::{BatchStep, BatchTable, PARAMETER_PREFIX, TABLE_COLUMNS, TableRow, ValueSource};
+use api_types::{
+    BatchStep, BatchTable, CellOrder, MissingValues, PARAMETER_PREFIX, TABLE_COLUMNS, TableRow, VALUE_PREFIX,
+    ValueSource, ValuesOfRow,
+};
 use http_service::Problem;
 use node::NodeView;
 use node_services::batch_items::Items;
@@ -55,9 +57,11 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
         rows.extend(job.rows.iter().map(|scanned| Row { position: job.position, scanned }));
     }
     add_columns(&mut table, &rows);
+    let last = record.final_job.and_then(|last| items.position(last.job));
+    table.omissions.extend(missing_values(&rows, &scan.key.source, last));
     rows.retain(|row| states.is_empty() || states.iter().any(|state| state.name() == row.text("state")));
     let sort = call.get("sort").unwrap_or_default();
-    order::sort(&mut rows, sort);
+    sort_rows(&mut rows, sort);
     table.total = rows.len() as u32;
     let y = call.get("y").unwrap_or(sort.trim_start_matches('-'));
     table.plot = plot::of(&table, &rows, call.get("x").unwrap_or_default(), y);
@@ -76,7 +80,16 @@ pub(crate) async fn get(context: ApiContext, call: Call) -> Reply {
     Ok(with_age(response::json(&table), Some(view.leaderless_ms).filter(|age_ms| *age_ms > 0)))
 }
 
-/// Adds the columns in the order in which they first appear, and says which values are missing.
+/// Sorts by `COLUMN`, or downwards by `-COLUMN`. Equal rows keep their order.
+fn sort_rows(rows: &mut Vec<Row<'_>>, by: &str) {
+    let column = by.trim_start_matches('-');
+    let is_descending = column != by;
+    let mut keyed: Vec<_> = rows.drain(..).map(|row| (CellOrder::of(row.text(column)), row)).collect();
+    keyed.sort_by(|(a, _), (b, _)| a.compare(b, is_descending));
+    rows.extend(keyed.into_iter().map(|(_, row)| row));
+}
+
+/// Adds the columns in the order in which they first appear.
 fn add_columns(table: &mut BatchTable, rows: &[Row<'_>]) {
     let mut is_cut = false;
     for cell in rows.iter().flat_map(|row| &row.scanned.cells) {
@@ -96,12 +109,20 @@ fn add_columns(table: &mut BatchTable, rows: &[Row<'_>]) {
             .omissions
             .push(format!("only the first {TABLE_COLUMNS} values and parameters are shown; the CSV has all"));
     }
-    let unread: Vec<&Row<'_>> = rows.iter().filter(|row| !row.text("problem").is_empty()).collect();
-    if let Some(first) = unread.first() {
-        let count = text::counted(unread.len() as u64, "row");
-        let example = format!("in number {}, {}", first.text("number"), first.text("problem"));
-        table.omissions.push(format!("values are missing in {count}: {example}"));
+}
+
+/// Says which values are missing. `last` is the place of the final job.
+fn missing_values(rows: &[Row<'_>], source: &ValueSource, last: Option<u32>) -> Option<String> {
+    let mut missing = MissingValues::default();
+    for row in rows.iter().filter(|row| row.text("state") == "succeeded" && Some(row.position) != last) {
+        let values = ValuesOfRow {
+            step: row.text("step"),
+            has_members: row.scanned.cells.iter().any(|cell| cell.name.starts_with(VALUE_PREFIX)),
+            problem: Some(row.text("problem")).filter(|problem| !problem.is_empty()),
+        };
+        missing.add(&values, source, || format!("number {}", row.text("number")));
     }
+    missing.text()
 }
 
 /// A job is read again, for its progress and its pictures.

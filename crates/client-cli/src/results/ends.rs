@@ -5,6 +5,7 @@ use protocol::JobState;
 
 use crate::requests::client::Client;
 use crate::terminal::exit::Exit;
+use crate::terminal::notes;
 use crate::terminal::output::{self, cell, safe};
 
 /// Says how a job has ended, unless it has succeeded. `name` stands for the job.
@@ -15,6 +16,15 @@ pub(crate) fn print_failure(job: &Job, name: &str) {
     if let Some(bytes) = job.suggested_memory_bytes {
         output::print_notice(&format!("try {}", memory_flag(bytes)));
     }
+}
+
+/// Lists files that were removed with a job's folder because no `--output` named them.
+pub(crate) fn print_removed(names: &[String]) {
+    let Some(first) = names.first() else { return };
+    notes::print(&safe(&format!(
+        "removed with the job's folder: {}; --output {first} keeps it, --here runs the job in the current folder",
+        names.join(", ")
+    )));
 }
 
 /// How a job has ended, for somebody who was in it.

@@ -10,8 +10,6 @@ use crate::os::remaining::KilledProcesses;
 const NAME_BYTES: usize = 200;
 /// Most inputs named in a warning.
 const NAMED_INPUTS: usize = 3;
-/// Folders that tools fill in `HOME` and that are not hidden.
-const CACHES: [&str; 5] = ["go", "nltk_data", "node_modules", "scikit_learn_data", "snap"];
 /// Where a system has the interpreters that no user has chosen.
 const SYSTEM_FOLDERS: [&str; 3] = ["/bin", "/usr/bin", "/usr/local/bin"];
 /// A text of the user, short enough and without control characters.
@@ -32,7 +30,7 @@ pub(crate) fn processes_killed(killed: &KilledProcesses) -> Warning {
 
 /// For a job that has no other result than these files, which are deleted.
 pub(crate) fn files_discarded(left_behind: &[String]) -> Option<Warning> {
-    let mut names = left_behind.iter().filter(|name| !CACHES.contains(&name.as_str()));
+    let mut names = left_behind.iter().filter(|name| !protocol::warning::is_cache(name));
     let name = shown(names.next()?);
     let argument = text::quoted(&name);
     let more = if names.next().is_some() { " and other files" } else { "" };

@@ -82,6 +82,26 @@ fn values_follow_all_other_columns_and_are_no_formulas() {
     assert_eq!(all.map(|values| table.value_cells(&values)), [",'=1+1,-3,", ",,,", ",<b>,,1"]);
 }
 
+#[test]
+fn a_python_dictionary_names_json_dumps() {
+    for values in [printed("{'loss': 0.3}"), saved(b"{'loss': 0.3}\n")] {
+        assert!(values.problem.unwrap().ends_with("with json.dumps"));
+    }
+}
+
+#[test]
+fn minus_infinity_is_a_number_and_arguments_come_last() {
+    let mut values = printed(r#"{"a": -Infinity, "b": "-Infinity+1", "c": "-inf"}"#);
+    values.call = Some("f(-1)".into());
+    values.returned = Some("-inf".into());
+    values.arguments =
+        [("n", "-1"), ("t", "=1")].map(|(name, text)| Cell { name: name.into(), text: text.into() }).into();
+    let mut table = ResultTable::new(',');
+    table.add_values(&values).unwrap();
+    assert!(table.header().ends_with(",id,call,value,value.a,value.b,value.c,parameter.n,parameter.t"));
+    assert_eq!(table.value_cells(&values), ",f(-1),-inf,-Infinity,'-Infinity+1,'-inf,-1,'=1");
+}
+
 proptest! {
     #[test]
     fn texts_stay_as_they_are(object in prop::collection::btree_map(TEXT, TEXT, 0..20)) {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use api_types::{Answer, Batch, Job};
+use api_types::{Answer, Batch, BatchSummary, Job};
 use clap::{Args, Subcommand};
 use protocol::{JobId, WarningCode};
 use text::text_of_bytes;
@@ -24,9 +24,6 @@ use crate::selection::{Selection, chunks};
 use crate::terminal::exit::{Exit, Failure, Outcome};
 use crate::terminal::output::{self, cell, local_time, row, safe};
 use crate::terminal::{meter, notes, warnings};
-
-/// Most batches of some jobs that are asked for failing nodes, the newest first.
-const CHECKED_BATCHES: usize = 5;
 
 /// Subcommands of `batch`.
 #[derive(Debug, Subcommand)]
@@ -137,24 +134,17 @@ async fn all_item_counts(client: &Client, batch: JobId) -> Result<Option<Counts>
     Ok(Some(items.counts))
 }
 
-/// Prints the warnings of a batch's jobs, one for each code.
-pub(crate) async fn print_warnings(client: &Client, batch: &Batch) {
-    warnings::print(&read_summary(client, &batch.id).await.warnings);
-}
-
 /// The batches of those jobs that have a failed attempt.
 pub(crate) fn batches_with_failures<'a>(jobs: impl Iterator<Item = &'a Job>) -> BTreeSet<String> {
     let failed = jobs.filter(|job| job.attempts.iter().any(|attempt| attempt.state == "failed"));
     failed.filter_map(|job| job.batch.clone()).collect()
 }
 
-/// Prints which nodes keep failing the jobs of these batches.
-pub(crate) async fn print_failing_nodes(client: &Client, batches: &BTreeSet<String>) {
-    for id in batches.iter().rev().take(CHECKED_BATCHES) {
-        let mut all = read_summary(client, id).await.warnings;
-        all.retain(|warning| warning.code == WarningCode::FailingNode.name());
-        warnings::print(&all);
-    }
+/// Prints which nodes keep failing the jobs of a batch.
+pub(crate) fn print_failing_nodes(summary: &BatchSummary) {
+    let mut all = summary.warnings.clone();
+    all.retain(|warning| warning.code == WarningCode::FailingNode.name());
+    warnings::print(&all);
 }
 
 /// Prints everything about a batch.

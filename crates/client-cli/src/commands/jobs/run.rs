@@ -173,16 +173,10 @@ async fn print_installing(client: &Client, id: JobId) -> ! {
     }
 }
 
-/// Lists files that were removed with the job's folder because no `--output` named them.
 fn print_removed_files(job: &Job) {
-    let names: Vec<String> =
-        job.result.iter().flat_map(|result| &result.left_behind).map(|name| output::safe(name)).collect();
     let has_warning = job.warnings.iter().any(|warning| warning.code == WarningCode::FilesDiscarded.name());
-    if let Some(first) = names.first().filter(|_| !has_warning) {
-        notes::print(&format!(
-            "removed with the job's folder: {}; --output {first} keeps it, --here runs the job in the current folder",
-            names.join(", ")
-        ));
+    if let Some(result) = job.result.as_ref().filter(|_| !has_warning) {
+        ends::print_removed(&result.left_behind);
     }
 }
 

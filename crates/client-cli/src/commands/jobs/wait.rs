@@ -282,6 +282,10 @@ impl<'a> Ends<'a> {
         {
             job.json = serde_json::Value::Null;
             if let Some(result) = &mut job.value.result {
+                // Whoever has named the results of a job does not miss its other files.
+                if result.files.as_ref().is_some_and(|files| !files.is_empty()) {
+                    result.left_behind.clear();
+                }
                 (result.output, result.output_base64, result.files) = (None, None, None);
             }
         }

@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 
-use api_types::{CELL_CHARS, Item, ItemOutput, ResultTable, ValueSource};
+use api_types::{CELL_CHARS, Item, ItemOutput, ResultTable};
 use futures_util::TryStreamExt as _;
 use protocol::WarningCode;
 use text::counted;
@@ -25,7 +25,7 @@ pub(super) async fn print(client: &Client, items: Items<'_>, separator: char) ->
     let with_output = async |mut item: Item| {
         let has_text = item.job.result.as_ref().is_some_and(|result| result.text().is_some());
         let unread = source.as_ref().filter(|_| item.values.is_none());
-        if !item.in_chunk && (!has_text || matches!(unread, Some(ValueSource::File(_)))) {
+        if !item.in_chunk && (!has_text || unread.is_some()) {
             item.job = whole(client, item.job, follow).await?;
         }
         if let Some(source) = unread {

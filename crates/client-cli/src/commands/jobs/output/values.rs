@@ -4,11 +4,13 @@ use std::fs::File;
 use std::io::{BufReader, BufWriter, Seek as _};
 use std::path::Path;
 
-use api_types::{Item, ProblemKind, ResultFile, ResultTable, VALUES_FILE_BYTES, ValueSource, Values};
+use api_types::{
+    DiscardedFiles, Item, MissingValues, ProblemKind, ResultFile, ResultTable, VALUES_FILE_BYTES,
+    ValueSource, Values, ValuesOfRow,
+};
 use http_service::{ApiError, ApiRequest};
 use protocol::WarningCode;
 use protocol::stored_file::TOP_FOLDER;
-use text::counted;
 
 use crate::requests::client::Client;
 use crate::results::download;
@@ -53,9 +55,8 @@ pub(super) struct PendingRows {
     file: BufWriter<File>,
     has_success: bool,
     has_values: bool,
-    /// How many items have values that were not read, and why the first.
-    unread: u64,
-    first_problem: Option<String>,
+    missing: MissingValues,
+    discarded: DiscardedFiles,
 }
 
 fn file_error(cause: impl std::fmt::Display) -> Failure {
@@ -65,7 +66,14 @@ fn file_error(cause: impl std::fmt::Display) -> Failure {
 impl PendingRows {
     pub(super) fn new(source: ValueSource) -> Result<Self, Failure> {
         let file = BufWriter::new(tempfile::tempfile().map_err(file_error)?);
-        Ok(Self { source, file, has_success: false, has_values: false, unread: 0, first_problem: None })
+        Ok(Self {
+            source,
+            file,
+            has_success: false,
+            has_values: false,
+            missing: MissingValues::default(),
+            discarded: DiscardedFiles::default(),
+        })
     }
 
     pub(super) fn add(&mut self, table: &mut ResultTable, item: &Item, row: &str) -> Result<(), Failure> {
@@ -74,10 +82,17 @@ impl PendingRows {
         self.has_success |= item.job.has_succeeded();
         self.has_values |= !values.members.is_empty();
         self.has_values |= values.returned.is_some() && self.source == ValueSource::Output;
-        if let Some(problem) = &values.problem {
-            self.unread += 1;
-            self.first_problem.get_or_insert_with(|| format!("in job {}, {problem}", item.name()));
+        let job = &item.job;
+        let is_final = job.after.iter().any(|parent| Some(&parent.job) == job.batch.as_ref());
+        if job.has_succeeded() && !is_final {
+            let of_row = ValuesOfRow {
+                step: job.labels.get("step").map_or("", String::as_str),
+                has_members: !values.members.is_empty(),
+                problem: values.problem.as_deref(),
+            };
+            self.missing.add(&of_row, &self.source, || format!("job {}", item.name()));
         }
+        self.discarded.add(item);
         serde_json::to_writer(&mut self.file, &(row, values)).map_err(file_error)
     }
 
@@ -90,10 +105,11 @@ impl PendingRows {
             let (row, values): (String, Values) = pending.map_err(file_error)?;
             output::line(&(row + &table.value_cells(&values)))?;
         }
-        let warning = match (self.first_problem, self.source) {
-            (Some(problem), _) => {
-                format!("values are missing in {}: {problem}", counted(self.unread, "row"))
-            }
+        if let Some(warning) = DiscardedFiles::warning(&self.discarded.names()) {
+            warnings::print(&[warning.into()]);
+        }
+        let warning = match (self.missing.text(), self.source) {
+            (Some(text), _) => text,
             _ if self.has_values || !self.has_success => return Ok(()),
             (None, ValueSource::File(name)) => format!("no job has values in a result file {name}"),
             (None, ValueSource::Output) => {

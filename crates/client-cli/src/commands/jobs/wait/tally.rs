@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 use std::path::Path;
 
-use api_types::{Batch, Item, ItemFilter, ItemOutput, Job, WarningCounts};
+use api_types::{Batch, DiscardedFiles, Item, ItemFilter, ItemOutput, Job, WarningCounts};
 use protocol::JobId;
 
 use crate::commands::jobs::batch;
 use crate::requests::client::Client;
+use crate::requests::routes::read_summary;
 use crate::results::causes::Causes;
 use crate::results::ends;
 use crate::results::items::{Counts, Items, text_of_counts};
@@ -18,6 +19,9 @@ use crate::terminal::exit::Failure;
 use crate::terminal::output::{self, cell, safe};
 use crate::terminal::{notes, warnings};
 
+/// Most batches of some jobs that are asked for failing nodes, the newest first.
+const CHECKED_BATCHES: usize = 5;
+
 #[derive(Default)]
 pub(super) struct Tally {
     /// Jobs, items and named batches.
@@ -26,6 +30,7 @@ pub(super) struct Tally {
     failures: BTreeMap<usize, Vec<String>>,
     pub(super) causes: Causes,
     warnings: WarningCounts,
+    discarded: DiscardedFiles,
     /// That of the first failure that has one.
     missing_file: Option<MissingFile>,
     /// The named batches, and the summary of the last one.
@@ -118,6 +123,7 @@ impl Tally {
                 self.missing_file = MissingFile::of(&item.job, Path::new("."));
             }
         }
+        self.discarded.add(&item);
         self.warnings.add(item.job.warnings);
     }
 
@@ -162,12 +168,19 @@ impl Tally {
         output::line(&format!("{} succeeded, {failed} did not", self.total() - failed))
     }
 
-    pub(super) async fn print_warnings(self, client: &Client) {
+    pub(super) async fn print_warnings(mut self, client: &Client) {
         for batch in &self.batches {
-            batch::print_warnings(client, batch).await;
+            let summary = read_summary(client, &batch.id).await;
+            warnings::print(&summary.warnings);
+            self.discarded.add_names(&summary.left_behind);
         }
         warnings::print(&self.warnings.finish());
-        batch::print_failing_nodes(client, &self.with_failures).await;
+        for id in self.with_failures.iter().rev().take(CHECKED_BATCHES) {
+            let summary = read_summary(client, id).await;
+            batch::print_failing_nodes(&summary);
+            self.discarded.add_names(&summary.left_behind);
+        }
+        ends::print_removed(&self.discarded.names());
         if let Some(file) = &self.missing_file {
             file.hint(client).await.inspect(|hint| notes::print(hint));
         }

@@ -1,21 +1,21 @@
-//! The order of a table's rows: numbers, then other texts, then empty cells and `NaN`, in either direction.
+//! The order of a table's rows and of a plot's axis: numbers, then other texts, then empty cells and `NaN`, in either direction.
 
 use std::cmp::Ordering;
 
-use api_types::number_of;
+use super::number_of;
 
-use super::Row;
-
+/// What a cell is sorted by.
 #[derive(PartialEq, PartialOrd)]
-enum Key<'a> {
+pub enum CellOrder<'a> {
     /// The integer tells numbers apart that are too long for a float.
     Number(f64, i128),
     Text(&'a str),
     Missing,
 }
 
-impl<'a> Key<'a> {
-    fn of(text: &'a str) -> Self {
+impl<'a> CellOrder<'a> {
+    #[must_use]
+    pub fn of(text: &'a str) -> Self {
         match number_of(text) {
             Some(number) => Self::Number(number, text.parse().unwrap_or(number as i128)),
             None if text.is_empty() || text.eq_ignore_ascii_case("nan") => Self::Missing,
@@ -23,20 +23,12 @@ impl<'a> Key<'a> {
         }
     }
 
-    fn compare(&self, other: &Self, is_descending: bool) -> Ordering {
+    #[must_use]
+    pub fn compare(&self, other: &Self, is_descending: bool) -> Ordering {
         let order = self.partial_cmp(other).unwrap_or(Ordering::Equal);
         let is_alike = std::mem::discriminant(self) == std::mem::discriminant(other);
         if is_descending && is_alike { order.reverse() } else { order }
     }
-}
-
-/// Sorts by `COLUMN`, or downwards by `-COLUMN`. Equal rows keep their order.
-pub(super) fn sort(rows: &mut Vec<Row<'_>>, by: &str) {
-    let column = by.trim_start_matches('-');
-    let is_descending = column != by;
-    let mut keyed: Vec<_> = rows.drain(..).map(|row| (Key::of(row.text(column)), row)).collect();
-    keyed.sort_by(|(a, _), (b, _)| a.compare(b, is_descending));
-    rows.extend(keyed.into_iter().map(|(_, row)| row));
 }
 
 #[cfg(test)]
@@ -47,7 +39,7 @@ mod tests {
     fn numbers_come_by_size_and_missing_values_last() {
         let sorted = |texts: &str, is_descending| {
             let mut texts: Vec<&str> = texts.split(',').collect();
-            texts.sort_by(|a, b| Key::of(a).compare(&Key::of(b), is_descending));
+            texts.sort_by(|a, b| CellOrder::of(a).compare(&CellOrder::of(b), is_descending));
             texts.join(",")
         };
         let texts = "NaN,10,b,,9,1e-3,Infinity,a,-2";
