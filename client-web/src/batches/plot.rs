@@ -1,9 +1,9 @@
 //! The scatter plot of a batch.
 #![expect(clippy::float_arithmetic, reason = "the values of jobs are floats, and are only drawn")]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::{TablePlot, number_of};
+use api_types::{CellOrder, TablePlot, number_of};
 
 use super::results::{ResultRow, heading};
 use crate::plot::{Grid, Scale, TICKS, Tick};
@@ -86,19 +86,18 @@ impl Axis {
         Self { places, ticks: scale.ticks() }
     }
 
-    /// Each text gets an equal share, in the order of the alphabet.
+    /// Each text gets an equal share, in the order of the sorted table.
     fn of_texts(texts: &[&str]) -> Self {
-        let distinct = Vec::from_iter(texts.iter().copied().collect::<BTreeSet<_>>());
+        let mut distinct = Vec::from_iter(texts.iter().copied().collect::<BTreeSet<_>>());
+        distinct.sort_by(|a, b| CellOrder::of(a).compare(&CellOrder::of(b), false));
+        let positions: BTreeMap<&str, usize> = distinct.iter().copied().zip(0..).collect();
         let place = |at: usize| (at as f64 + 0.5) * 100.0 / distinct.len() as f64;
         let chars = TICK_CHARS / distinct.len().min(TICKS);
         let mut ticks = Vec::new();
         for (at, name) in distinct.iter().enumerate().step_by(distinct.len().div_ceil(TICKS)) {
             ticks.push(Tick { at: place(at), label: text::cut(&text::excerpt(name), chars) });
         }
-        Self {
-            places: texts.iter().map(|text| distinct.binary_search(text).ok().map(place)).collect(),
-            ticks,
-        }
+        Self { places: texts.iter().map(|text| positions.get(text).copied().map(place)).collect(), ticks }
     }
 }
 
@@ -115,6 +114,7 @@ mod tests {
             ("0.5 0.5", false, "50 50", "0.5@50"),
             ("-1e308 1e308", false, "5 95", "-1e308@5"),
             ("sgd adam sgd", true, "75 25 75", "adam@25 sgd@75"),
+            ("16 None 2 32 4", false, "50 90 10 70 30", "2@10 4@30 16@50 32@70 None@90"),
         ] {
             let axis = Axis::new(&texts.split(' ').collect::<Vec<_>>(), is_log);
             let placed: Vec<_> =

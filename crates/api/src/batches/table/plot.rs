@@ -5,7 +5,7 @@ use api_types::{BatchTable, TABLE_POINTS, TablePlot, TablePoint, number_of};
 use super::Row;
 
 /// The plot of `y` against `x`. Without such columns, that of the first numeric value against the first
-/// parameter that varies.
+/// parameter, each of those that vary.
 pub(super) fn of(table: &BatchTable, rows: &[Row<'_>], x: &str, y: &str) -> Option<TablePlot> {
     let is_finite = |row: &Row<'_>, column: &str| number_of(row.text(column)).is_some_and(f64::is_finite);
     let mut y_choices = table.values.clone();
@@ -13,11 +13,13 @@ pub(super) fn of(table: &BatchTable, rows: &[Row<'_>], x: &str, y: &str) -> Opti
     if y_choices.is_empty() {
         return None;
     }
+    // The last line of a training often begins with the number of epochs, which is the same in every job.
+    let usual_y = y_choices.iter().find(|column| varies(rows, column)).unwrap_or(&y_choices[0]).clone();
     y_choices.push("seconds".into());
     let mut x_choices = [&table.parameters[..], &["item".into(), "number".into()], &table.values].concat();
     x_choices.retain(|column| varies(rows, column));
     let x = x_choices.iter().find(|column| *column == x).or(x_choices.first())?.clone();
-    let y = y_choices.iter().find(|column| *column == y).or(y_choices.first())?.clone();
+    let y = y_choices.iter().find(|column| *column == y).cloned().unwrap_or(usual_y);
     let mut plot = TablePlot { x, y, x_choices, y_choices, ..TablePlot::default() };
     for (row, place) in rows.iter().zip(0..) {
         if !is_finite(row, &plot.y) || row.text(&plot.x).is_empty() {
