@@ -7,7 +7,7 @@
 //!
 //! **Decides:** what a placeholder stands for, how an item is quoted in a script, what is refused.
 //! **May not touch:** files, sockets, clocks, the environment.
-//! **Driven by:** `submit`, the form for a new job, and the steps of pipelines.
+//! **Driven by:** `submit`, the form for a new job, the steps of pipelines, and retries with changes.
 
 mod batch;
 pub mod chunks;
@@ -22,6 +22,7 @@ mod per_item;
 mod placeholders;
 mod positions;
 mod python;
+mod retry;
 mod script;
 mod shell;
 mod step_script;
@@ -42,6 +43,7 @@ pub use jobs::{Fields, Jobs, json_bytes};
 pub use message::{Message, Warning};
 pub use per_item::{OwnInputs, SentInput};
 pub use placeholders::PlaceholderFlags;
+pub use retry::{FilledChanges, lost_value};
 pub use script::is_shell;
 pub use shell::programs;
 pub use step_script::{StepShell, script_of_step, shell_script_of_step, shell_warning};

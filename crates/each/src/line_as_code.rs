@@ -16,21 +16,39 @@ pub(super) fn warning(
     items: &Items,
     placeholders: &Placeholders,
 ) -> Option<String> {
-    if job.get("payload")? != protocol::EXEC_SCRIPT {
-        return None;
-    }
-    let words: Vec<&str> = job.get("args")?.as_array()?.iter().filter_map(Value::as_str).collect();
+    let words = command(job)?;
     for index in 0..items.count() {
         let values = placeholders.values(items.cells(index), index + 1);
         if let Some(program) = evaluator(&words, placeholders, &values) {
-            let (number, program) = (index + 1, safe(&program));
-            return Some(format!(
-                "item {number} has blanks or special characters, and {program} reads them as code; \
-                 pass it as an argument, as in sh -c 'wc \"$1\"' sh {{}}"
-            ));
+            return Some(text(&format!("item {}", index + 1), &program, "{}"));
         }
     }
     None
+}
+
+/// The same for the changes of one job.
+pub(super) fn warning_of_retry(
+    changes: &Map<String, Value>,
+    placeholders: &Placeholders,
+    values: &[String],
+) -> Option<String> {
+    let program = evaluator(&command(changes)?, placeholders, values)?;
+    Some(text("a cell", &program, "{NAME}"))
+}
+
+fn command(job: &Map<String, Value>) -> Option<Vec<&str>> {
+    if job.get("payload")? != protocol::EXEC_SCRIPT {
+        return None;
+    }
+    Some(job.get("args")?.as_array()?.iter().filter_map(Value::as_str).collect())
+}
+
+fn text(what: &str, program: &str, placeholder: &str) -> String {
+    format!(
+        "{what} has blanks or special characters, and {} reads them as code; \
+         pass it as an argument, as in sh -c 'wc \"$1\"' sh {placeholder}",
+        safe(program)
+    )
 }
 
 /// The program that gets a value with special characters as a part of its code.

@@ -130,7 +130,7 @@ codes! {
     LineAsCode "line-as-code",
     /// A row or cell of a table of parameters looks wrong.
     TableCell "table-cell",
-    /// No job gets a parameter of a grid.
+    /// No job gets a parameter of a grid, or a changed job no longer gets its own.
     UnusedParameter "unused-parameter",
     /// A name selects jobs of several batches.
     SeveralBatches "several-batches",

@@ -159,3 +159,15 @@ async fn the_files_of_a_batch_are_collected_and_none_replaces_a_different_one() 
     assert_eq!(shell.printed("grep -r . some"), "some/0002.out:fine\n");
     shell.fails("u output $(u submit sh true --in 1h) --files later", 1, "--follow waits");
 }
+
+#[tokio::test]
+async fn a_changed_command_gets_the_cells_and_a_file_keeps_its_braces() {
+    let shell = Shell::start().await;
+    shell.write("fit", "echo '{m}' \"$1\"");
+    for (change, printed) in [("-- echo {m}", "a\nb; c\n"), ("--script fit -- {m}", "{m} a\n{m} b; c\n")] {
+        shell.printed("u submit --grid 'm=a,b; c' --name fit -- false {m}; u wait --batch fit || true");
+        let (code, _, said) = shell.run(&format!("u batch retry fit {change}"));
+        assert_eq!((code, said.as_str()), (Some(0), ""));
+        assert_eq!(shell.printed("u output --batch fit --follow"), printed);
+    }
+}

@@ -8,6 +8,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "api-types",
             "calendar",
             "chunk",
+            "each",
             "file-policy",
             "file-store",
             "http-service",

@@ -153,10 +153,16 @@ impl RetryOptions {
         if changes.is_empty() {
             return Ok(spec);
         }
-        let changed = changes.apply(&spec, wall_ms());
+        let filled = each::FilledChanges::of(changes.fields(), &job.spec);
+        let changed = if filled.fields.is_empty() {
+            changes.apply(&spec, wall_ms())
+        } else {
+            changes.with_fields(filled.fields).apply(&spec, wall_ms())
+        };
         let mut changed =
             changed.map_err(|errors| problem::submission(errors).about(Some(job.id)).not_accepted())?;
         changed.extensions.warnings.extend(mixed_results(&spec, &changed));
+        changed.extensions.warnings.extend(filled.warning.or_else(|| each::lost_value(&spec, &changed)));
         self.caller.check_owner("the new job would belong to", &changed.submitter).map(|()| changed)
     }
 }

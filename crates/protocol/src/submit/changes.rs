@@ -60,6 +60,20 @@ impl JobChanges {
         self.fields.is_empty()
     }
 
+    /// The fields that change, as they were given.
+    #[must_use]
+    pub fn fields(&self) -> &Map<String, Value> {
+        &self.fields
+    }
+
+    /// These changes with other values for some of their fields.
+    #[must_use]
+    pub fn with_fields(&self, fields: Map<String, Value>) -> Self {
+        let mut changes = self.clone();
+        changes.fields.extend(fields);
+        changes
+    }
+
     /// Only the changes that replace inputs of this job, or parts of them.
     #[must_use]
     pub fn of_inputs(&self, job: &JobSpec) -> Self {

@@ -7,6 +7,8 @@ mod stored_exclude;
 use std::path::PathBuf;
 
 use api_types::{AcceptedBatch, Answer, Batch, JobFields, text_or_base64, to_json};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use clap::{Arg, Args};
 use http_service::ApiRequest;
 use protocol::JobId;
@@ -140,11 +142,21 @@ impl JobChangeFlags {
     }
 }
 
+/// Sends the script of a file in the field in which a node replaces no placeholders.
+fn keep_braces(changes: &mut Map<String, Value>) {
+    let script = changes.get("payload").and_then(Value::as_str).filter(|script| script.contains(['{', '@']));
+    if let Some(encoded) = script.map(|script| STANDARD.encode(script)) {
+        changes.remove("payload");
+        changes.insert("payload_base64".to_string(), encoded.into());
+    }
+}
+
 /// Runs `retry`.
 pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
     let RetryCommand { dependents, no_dependents, selected: ChangeFlags { yes, jobs }, changes } = flags;
     let mut change = Change::retry();
     let mut jobs = jobs.resolve(client, Purpose::Change(change.states)).await?;
+    let has_file = changes.script.is_some();
     let mut changes = changes.fields(client, &jobs, false).await?;
     change.confirm(client, &mut jobs, yes).await?;
     edited_inputs::warn(client, &jobs, &changes).await;
@@ -159,6 +171,9 @@ pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
             // The retry itself says what is wrong with the selection.
             Err(_) => {}
         }
+    }
+    if has_file {
+        keep_braces(&mut changes);
     }
     change.route = "resubmit";
     change.query = if no_dependents { "?dependents=0" } else { "" };
@@ -184,11 +199,15 @@ pub(crate) async fn of_batch(
 ) -> Outcome {
     let (path, jobs) = (format!("{BATCHES}/{id}"), Selection::of_id(id));
     let batch: Batch = client.send(ApiRequest::get(&path), None).await?;
+    let has_file = changes.script.is_some();
     let mut changes = changes.fields(client, &jobs, !batch.steps.is_empty()).await?;
     edited_inputs::warn(client, &jobs, &changes).await;
     if pipeline::change_results(&changes) {
         let selected = pipeline::unsuccessful(client, &batch).await?;
         pipeline::prepare(client, &selected, &mut changes).await?;
+    }
+    if has_file {
+        keep_braces(&mut changes);
     }
     let body = (!changes.is_empty()).then_some(Value::Object(changes));
     let route = if body.is_some() { "resubmit" } else { "retry" };

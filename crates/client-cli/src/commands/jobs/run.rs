@@ -12,7 +12,7 @@ use protocol::WarningCode;
 use protocol::why::WhyCode;
 
 use crate::requests::client::Client;
-use crate::results::ends::{exit_of, print_failure};
+use crate::results::ends::{exit_of, print_failure, print_removed};
 use crate::results::missing_file::MissingFile;
 use crate::results::target::{ResultFiles, Target};
 use crate::results::{follow, whole_output};
@@ -176,7 +176,7 @@ async fn print_installing(client: &Client, id: JobId) -> ! {
 fn print_removed_files(job: &Job) {
     let has_warning = job.warnings.iter().any(|warning| warning.code == WarningCode::FilesDiscarded.name());
     if let Some(result) = job.result.as_ref().filter(|_| !has_warning) {
-        ends::print_removed(&result.left_behind);
+        print_removed(&result.left_behind);
     }
 }
 
