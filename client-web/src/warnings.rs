@@ -5,9 +5,14 @@ use askama::Template;
 use protocol::WarningCode;
 
 /// For the warnings that end with the flags of a command: where that advice begins, and what a page says in its place.
-const FORM_ADVICE: [(WarningCode, &str, &str); 3] = [
+const FORM_ADVICE: [(WarningCode, &str, &str); 4] = [
     (WarningCode::FilesDiscarded, "; --output ", "name such files in the field Result files to keep"),
     (WarningCode::RepeatedInWorkdir, "; --max-attempts ", "with 1 in the field Attempts, it runs only once"),
+    (
+        WarningCode::ScriptImport,
+        "; run the script ",
+        "add the script to the files, and run a command such as python3 train.py",
+    ),
     (
         WarningCode::EnvironmentMissing,
         "; give the job --packages ",

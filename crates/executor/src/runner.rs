@@ -194,6 +194,7 @@ impl Runner {
         }
         let store = job.store.as_ref();
         let mut files = ExpectedFiles::new(spec, program.kind, around.workdir.clone(), store);
+        files.is_python_script = program.is_python_script();
         // The runners of a chunk and of `sbatch` warn themselves.
         if !program.kind.has_items() && program.kind != PayloadKind::Sbatch {
             files.missing_home.clone_from(&around.missing_home);

@@ -86,6 +86,8 @@ codes! {
     ProcessesKilled "processes-killed",
     /// The node lacks the interpreter that a script names.
     InterpreterMissing "interpreter-missing",
+    /// A Python script that is a payload cannot import a module of the job's folder.
+    ScriptImport "script-import",
     /// The node lacks the user's environment of Python.
     EnvironmentMissing "environment-missing",
     /// Under accounts, a job does not get the `PATH`, the group or the umask of the shell in which it was typed.

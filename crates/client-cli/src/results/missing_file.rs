@@ -20,12 +20,7 @@ impl MissingFile {
     /// Reads the exception that has ended the job. `folder` is that of the caller.
     pub(crate) fn of(job: &Job, folder: &Path) -> Option<Self> {
         let printed = text::plain_text(job.result.as_ref()?.stderr_tail.as_deref()?);
-        let error = printed.trim_end().lines().next_back()?.strip_prefix("FileNotFoundError: ")?;
-        let path = match error.strip_prefix("[Errno 2] No such file or directory: ") {
-            Some(path) => path.trim_matches(['\'', '"']),
-            // NumPy has its own words.
-            None => error.strip_suffix(" not found.")?,
-        };
+        let path = missing_path(printed.trim_end().lines().next_back()?)?;
         let name = path.trim_start_matches("./").trim_end_matches('/');
         if !is_file_name(name) || !folder.join(name).exists() {
             return None;
@@ -47,6 +42,19 @@ impl MissingFile {
         let name = safe(&quoted(&self.name));
         Some(format!("the job does not have your {name}: --input {name} sends it along"))
     }
+}
+
+fn missing_path(error: &str) -> Option<String> {
+    if let Some(module) = error.strip_prefix("ModuleNotFoundError: No module named ") {
+        return Some(format!("{}.py", module.trim_matches('\'')));
+    }
+    let error = error.strip_prefix("FileNotFoundError: ")?;
+    let path = match error.strip_prefix("[Errno 2] No such file or directory: ") {
+        Some(path) => path.trim_matches(['\'', '"']),
+        // NumPy has its own words.
+        None => error.strip_suffix(" not found.")?,
+    };
+    Some(path.to_string())
 }
 
 #[cfg(test)]
@@ -71,5 +79,10 @@ mod tests {
         for error in ["c not found.", "/bin/sh not found.", "a b not found.\nKeyError: 1"] {
             assert_eq!(hint(error, json!({})), None, "{error}");
         }
+    }
+
+    #[test]
+    fn a_missing_module_is_a_missing_file() {
+        assert_eq!(missing_path("ModuleNotFoundError: No module named 'model'").unwrap(), "model.py");
     }
 }

@@ -110,6 +110,16 @@ impl Program {
         program
     }
 
+    /// Whether Python runs the payload, and that is no call of the Python client.
+    pub(crate) fn is_python_script(&self) -> bool {
+        if self.kind != PayloadKind::Script {
+            return self.kind.is_python() && self.runs_python;
+        }
+        named_program(&self.text).is_some_and(|(path, arg)| {
+            path.contains("python") || arg.is_some_and(|arg| arg.contains("python"))
+        })
+    }
+
     pub(crate) fn of_item(script: &str, item: &chunk::Item, is_there: impl Fn(&str) -> bool) -> Self {
         let text = Bytes::copy_from_slice(script.as_bytes());
         let kind = PayloadKind::of_shell_script(&text);

@@ -67,6 +67,9 @@ pub(crate) struct ExpectedFiles {
     /// The home folder in whose place the program has its own folder. Only the runner of an account has one.
     #[serde(skip)]
     pub(crate) missing_home: Option<String>,
+    /// Whether the payload is a user's Python script. A handover does not keep this.
+    #[serde(skip)]
+    pub(crate) is_python_script: bool,
 }
 
 /// What goes to the store.
@@ -108,6 +111,7 @@ impl ExpectedFiles {
             store: store.filter(|store| store.is_enabled()).cloned(),
             is_chunk: kind.has_items(),
             missing_home: None,
+            is_python_script: false,
         }
     }
 

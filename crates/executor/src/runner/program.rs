@@ -1,6 +1,7 @@
 //! Runs one attempt of a program: its supervisor process, its pipes and its outcome.
 
 mod entries;
+mod failed_import;
 mod handover;
 
 use std::path::Path;
@@ -182,6 +183,7 @@ impl Runner {
                 let mut outcome =
                     outcome(exit, kill_reason, times.limits, &held.capture, usage.memory_peak_bytes);
                 outcome.warnings.extend(killed);
+                outcome.warnings.extend(failed_import::warning(&files, &outcome).await);
                 let home = if is_folder_clean { None } else { MissingHome::of(&files) };
                 let work = (supervisor.work(), is_folder_clean);
                 let mut outcome = files.add_to(outcome, work, &workdir, running, &held.capture).await;

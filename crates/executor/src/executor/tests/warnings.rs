@@ -52,6 +52,28 @@ fn deleted_files_are_named_if_the_job_has_no_other_result() {
 }
 
 #[test]
+fn a_failed_import_from_the_folder_names_the_command() {
+    let (folder, project) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let fixture = Fixture::new(folder.path());
+    std::fs::write(project.path().join("model.py"), "").unwrap();
+    for (spec, is_named) in [
+        (job("python", "import model"), true),
+        (sh("#!/usr/bin/env python3\nimport model"), true),
+        (job("python", "import absent"), false),
+        (sh("python3 -I -c 'import model'"), false),
+    ] {
+        let (mut with_input, mut in_project) = (spec.clone(), spec);
+        with_input.extensions.files.insert("model.py".into(), "".into());
+        in_project.extensions.workdir = project.path().to_str().map(String::from);
+        for spec in [with_input, in_project] {
+            let outcome = fixture.run_to_end(1, spec);
+            let named = outcome.warnings.iter().any(|warning| warning.text.ends_with("-- python3 train.py"));
+            assert_eq!((outcome.exit_code, named), (Some(1), is_named), "{outcome:?}");
+        }
+    }
+}
+
+#[test]
 fn a_replaced_interpreter_is_named_unless_it_is_the_usual_one_of_the_class() {
     let folder = TempDir::new().unwrap();
     let fixture = Fixture::new(folder.path());
