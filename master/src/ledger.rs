@@ -31,6 +31,7 @@ mod stored_files;
 pub(crate) mod stored_job;
 pub(crate) mod usage;
 mod webhooks;
+mod withdrawn_keys;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
@@ -110,6 +111,8 @@ pub struct Ledger {
     awaited: ShardedMap<JobId, awaited::AwaitedJob>,
     /// Numbers of the open jobs that need results of others, by the oldest job or batch that they need.
     readers: Arc<BTreeMap<JobId, u32>>,
+    /// Numbers of the open forced retries, by the key that they have withdrawn from the cache.
+    withdrawn_keys: Arc<BTreeMap<protocol::CacheKey, u32>>,
     /// Positions of running jobs, by the node of their current attempt.
     running: Arc<BTreeMap<NodeId, JobBitmap>>,
     pub(crate) key_usage: KeyUsageTable,

@@ -53,6 +53,9 @@ pub async fn submit(client: &NodeClient, mut request: Request, with_job: bool) -
     if starts_now && cache::is_wanted(request.jobs()) {
         Box::pin(cache::add_answers(client, request.jobs_mut())).await;
     }
+    if parents::are_reused(&request) {
+        Box::pin(parents::follow_forced(client, &mut request)).await.map_err(Problem::not_accepted)?;
+    }
     let mut warnings = RequestWarnings::default();
     if warnings::are_possible(&request) {
         warnings = Box::pin(warnings::collect(client, &mut request)).await;

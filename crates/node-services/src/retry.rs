@@ -12,4 +12,4 @@ pub use crate::admission::cache::forget_packages;
 pub use late_result::{LateResults, wait_for_late_results};
 pub use lineage::Lineage;
 pub use planner::{Plan, PlanOptions, Selection, is_unmet, plan};
-pub use reader::add_runs;
+pub use reader::{add_runs, was_forced};

@@ -63,7 +63,7 @@ pub use job::{
     pipeline, recodex, requires, schedule, sharing, start_time, stored_file, webhook,
 };
 pub use job_extensions::private_env::PrivateEnv;
-pub use job_extensions::{JobExtensions, KeyLimits, RetryRule, chunk_rounds, failed_nodes};
+pub use job_extensions::{JobExtensions, KeyLimits, RetryRule, chunk_rounds, failed_nodes, forced};
 pub use level::LEVEL;
 pub use member::{
     CERTIFICATE_HEADER, CHAOS_HEADER, FileLack, LAB_HEADER, LACKS_FOLDER_HEADER, LACKS_HEADER, LeaderTerm,

@@ -62,7 +62,9 @@ codes! {
     StaleFinal "stale-final",
     /// Jobs outside a retried batch have failed because of it, and are not retried with it.
     FailedDependents "failed-dependents",
-    /// A job takes its inputs from several jobs whose results have the same name.
+    /// Jobs have depended on one whose retry is forced, and do not run again.
+    StaleDependents "stale-dependents",
+    /// A job takes its inputs from several jobs whose results have the same name, or several jobs write one file in a `workdir`.
     SameOutput "same-output",
     /// A requeued job has no folder in which a checkpoint would stay.
     RequeueLosesFiles "requeue-loses-files",

@@ -24,6 +24,7 @@ impl Ledger {
         self.totals.bytes += spec.weight_bytes();
         self.recodex.add(spec, id);
         self.count_reader(spec, true);
+        self.count_withdrawn(spec, true);
         let accepted = (key, self.clock_ms);
         let stored = StoredJob::new((spec, &mut self.specs), order, submitted_wall_ms, rev, accepted);
         self.totals.by_state[state_index(stored.state())] += 1;
@@ -102,6 +103,7 @@ impl Ledger {
         } else if after.state.is_terminal() {
             self.recodex.remove(&after);
             self.count_reader(&after.spec, false);
+            self.count_withdrawn(&after.spec, false);
             self.on_end(&after, key);
             return after.spec.extensions.batch.map(|batch| (batch, after.state));
         }

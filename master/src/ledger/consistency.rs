@@ -68,6 +68,7 @@ impl Ledger {
         self.schedules.check();
         self.check_batches();
         self.check_pipelines();
+        self.check_withdrawn();
         self.owed_calls.check();
         self.members.check();
         assert!(self.absences.nodes().all(|node| self.member(node).is_some()), "only members are waited for");

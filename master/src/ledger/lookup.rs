@@ -95,6 +95,7 @@ impl Ledger {
         if !job.state.is_terminal() {
             self.recodex.add(&job.spec, job.id);
             self.count_reader(&job.spec, true);
+            self.count_withdrawn(&job.spec, true);
         }
         match job.state {
             JobState::Blocked => self.await_parents(job.order, &job.spec.extensions.after),

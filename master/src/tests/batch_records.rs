@@ -5,6 +5,7 @@ use super::start_times::scene;
 use crate::{Effect, Ledger, LedgerLimits};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use protocol::forced::Forced;
 use protocol::{
     Answer, Batch, BatchCounts, BatchRecord, BatchRound, Command, FactKind, FailureReason, JobExtensions,
     JobId, JobSpec, JobState, Parent, Refusal, Request, RoundStart, WantedEnd, Webhook,
@@ -230,6 +231,29 @@ fn a_final_job_that_has_succeeded_runs_again_only_from_level_4_on() {
         submit(&mut book, retry(1, 200, alloc::vec![last(WantedEnd::Ended, Some(101))]));
         assert_eq!((book.ledger.level(), record(&book).round), (level, rounds));
         assert_eq!(book.ledger.holds(JobId(200)), level == 4);
+    }
+}
+
+#[test]
+fn a_forced_retry_replaces_a_success_once_and_only_from_level_7_on() {
+    for (level, while_open, at_end) in [(6, [0, 2, 0, 0], [0, 2, 0, 0]), (7, [1, 1, 0, 0], [0, 1, 1, 0])] {
+        let mut book = Book::new();
+        book.apply(Command::Configure(protocol::ClusterChange::Level(level)));
+        submit(&mut book, first_round(2, None));
+        end(&mut book, 100, true);
+        end(&mut book, 101, true);
+        book.submit(200, item(Some(100)));
+        let mut forced = item(Some(100));
+        forced.extensions.forced = Some(Forced { cache_key: Some([1; 32]), was_cached: false }.into());
+        book.submit(201, forced.clone());
+        book.submit(202, forced);
+        book.ledger = through_snapshot(&book.ledger, Ledger::new());
+        assert_eq!(counts(&book), while_open);
+        assert_eq!([200, 202].map(|job| book.job(job).spec.extensions.batch), [None, None]);
+        end(&mut book, 201, false);
+        assert_eq!((counts(&book), book.ledger.is_withdrawn(&[1; 32])), (at_end, true));
+        book.cancel(202);
+        assert!(!book.ledger.is_withdrawn(&[1; 32]));
     }
 }
 

@@ -32,6 +32,7 @@ mod failures;
 mod file_trees;
 mod files;
 mod following;
+mod forced;
 mod form;
 mod gpus;
 mod handover;

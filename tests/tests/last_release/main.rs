@@ -146,6 +146,10 @@ async fn end_load(cluster: &Cluster, load: Load) {
     compare_snapshots(cluster).await;
 }
 
+async fn post_status(cluster: &Cluster, k: usize, path: &str) -> u16 {
+    cluster.request(reqwest::Method::POST, k, path).send().await.expect("an answer").status().as_u16()
+}
+
 async fn make_leader(cluster: &Cluster, k: usize) {
     if cluster.leader().await != k {
         new().bash(cluster).printed(&format!("u transfer {}", cluster.node(k).name));
@@ -163,6 +167,12 @@ async fn three_released_nodes_are_upgraded_one_by_one_under_load_and_keep_one_le
     new().stop_and_start(&mut cluster, 2).await;
     make_leader(&cluster, 1).await;
     new().work(&cluster, 2, "old-leader");
+    new()
+        .bash(&cluster)
+        .printed("seq 2 | u submit --each - --name shot -- echo {} > frames; u wait --batch shot");
+    let frames = std::fs::read_to_string(cluster.folder().join("frames")).expect("the ids");
+    let force = format!("/api/v1/jobs/{}/retry?force=1", frames.lines().next().expect("an id"));
+    assert_eq!(post_status(&cluster, 2, &force).await, 422);
     end_load(&cluster, load).await;
 
     let load = start_load(&cluster).await;
@@ -180,6 +190,8 @@ async fn three_released_nodes_are_upgraded_one_by_one_under_load_and_keep_one_le
     new().restart_in_place(&mut cluster, 1).await;
     new().wait_for_level(&cluster).await;
     new().work(&cluster, 1, "upgraded");
+    assert_eq!(post_status(&cluster, 2, &force).await, 201);
+    assert_eq!(new().bash(&cluster).printed("u wait --batch shot"), "2 succeeded, 0 did not\n");
     end_load(&cluster, load).await;
     for client in [old(), new()] {
         assert_eq!(client.bash(&cluster).printed(WITH_KEYS), with_keys, "keys find their jobs");

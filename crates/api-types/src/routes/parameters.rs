@@ -19,6 +19,7 @@ parameters! {
     DEPENDENTS "dependents" Flag, "Also run the jobs again that failed because of these; on if it is not given"
     FINAL "final" Flag, "Also run the final job again if it has succeeded"
     COPY "copy" Flag, "Copy a job that has not failed or been cancelled, instead of refusing it"
+    FORCE "force" Flag, "Also run the job again if it has succeeded. It becomes the newest run in its batch, and no other job follows"
     STATE "state" Text, "Jobs in one of these states, separated by commas"
     CLASS "class" Text, "Jobs of this class"
     BATCH "batch" Text, "Jobs of the batch with this id"

@@ -280,7 +280,7 @@ pub(crate) async fn applied(
 
 /// Identifies a call: the first half stands for its idempotency key, the second for its filter.
 #[derive(Clone, Copy)]
-pub(crate) struct CallMark([u8; 32]);
+pub(crate) struct CallMark(pub(super) [u8; 32]);
 
 impl CallMark {
     pub(crate) fn new(key: &str, text: &str) -> Self {

@@ -3,6 +3,8 @@
 //!
 //! Changes have routes of their own, because nodes of earlier versions ignore the body of `/retry`.
 
+mod forced;
+
 use std::sync::Arc;
 
 use api_types::Operation;
@@ -63,10 +65,14 @@ pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
             Box::pin(wait_for_late_results(&context, context.view().await?, &[id])).await?.or_refuse()?;
         job = context.job(&view, id).await?.unwrap_or(job);
     }
+    if call.flag("force")? && job.state == JobState::Succeeded {
+        return Box::pin(forced::retry(&context, &job, &options, key, mode)).await;
+    }
     let is_retry = JobState::UNSUCCESSFUL.contains(&job.state);
     if !is_retry && !call.flag("copy")? {
+        let advice = if job.state == JobState::Succeeded { "; --force runs it again" } else { "" };
         let detail = format!(
-            "only a job that failed or was cancelled can be retried; this one is {}",
+            "only a job that failed or was cancelled can be retried; this one is {}{advice}",
             job.state.name()
         );
         return Err(Problem::new(ProblemKind::Ended, detail).about(Some(id)).not_accepted());
@@ -82,6 +88,7 @@ pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
     if !is_retry {
         // A copy takes the place of no job.
         (spec.extensions.retry_of, spec.extensions.batch) = (None, None);
+        spec.extensions.warnings.retain(|warning| warning.code != WarningCode::UnusedParameter.name());
     }
     let (new, spec, text) = (context.generate_id()?, Arc::new(spec), format!("{id}{}", options.text));
     let mark = CallMark::new(&key.clone().unwrap_or_else(|| new.to_string()), &text);
@@ -231,6 +238,7 @@ fn retry_spec(job: &Job, fields: &ClientFields) -> JobSpec {
         cache,
         held: false,
         updated: false,
+        forced: None,
         ..spec.extensions.clone()
     };
     extensions.clear_resolution();

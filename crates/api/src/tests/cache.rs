@@ -129,3 +129,18 @@ async fn without_history_the_job_runs() {
     run(&app, &node, &job(&json!({})), b"out").await;
     assert_eq!(submit(&app, &job(&json!({})).to_string()).await.json()["state"], "queued");
 }
+
+#[tokio::test]
+async fn a_result_answers_nobody_once_its_retry_is_forced() {
+    let folder = TempDir::new().unwrap();
+    let (app, node) = node(&folder).await;
+    let submitted = async || submit(&app, &job(&json!({})).to_string()).await.json();
+    run(&app, &node, &job(&json!({})), b"wrong").await;
+    let answered = submitted().await;
+    let path = format!("POST /api/v1/jobs/{}/resubmit?force=1", answered["id"].as_str().unwrap());
+    let forced = call(&app, &path, &[JSON], r#"{"args": ["other"]}"#).await.json();
+    assert_eq!(submitted().await["state"], "queued", "while the retry is open");
+    node.apply(vec![Command::Cancel { job: forced["id"].as_str().unwrap().parse().unwrap() }]);
+    let right = run(&app, &node, &job(&json!({})), b"right").await;
+    assert_eq!(submitted().await["answered_by"], json!(right));
+}

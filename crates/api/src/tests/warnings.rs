@@ -392,3 +392,45 @@ async fn jobs_that_may_write_one_file_at_once_get_a_warning() {
         assert_eq!(codes(&answer).contains(&"same-output"), expected, "{batch}");
     }
 }
+
+fn succeed(node: &FakeNode, job: JobId) {
+    node.assign(job);
+    node.finish(job, Outcome::success(Bytes::new()));
+}
+
+#[tokio::test]
+async fn a_forced_retry_is_made_once_and_names_the_dependents() {
+    let (app, node) = start();
+    let jobs = json!([{"ref": "frame"}, {"after": ["#frame"]}, {}]);
+    let batch =
+        post(&app, "/jobs/batch", json!({"name": "shot", "common": {"class": "echo"}, "jobs": jobs})).await;
+    let [frame, film, other] = ids(&batch)[..] else { panic!("{batch}") };
+    succeed(&node, frame);
+    node.apply(vec![Command::Ready { job: film }]);
+    succeed(&node, film);
+    let force = async |job: JobId, key| {
+        call(&app, &format!("POST /api/v1/jobs/{job}/retry?force=1"), &[("idempotency-key", key)], "").await
+    };
+    let new_frame = force(frame, "a").await.json();
+    assert_eq!((&new_frame["batch"], codes(&new_frame)), (&batch["batch"], vec!["stale-dependents"]));
+    assert_eq!(force(frame, "a").await.json()["id"], new_frame["id"]);
+    assert!(force(frame, "b").await.text().contains(new_frame["id"].as_str().unwrap()));
+    assert_eq!(force(other, "c").await.status, 409, "it is open");
+    assert_eq!(get(&app, &format!("/api/v1/jobs/{frame}")).await.json()["retried_as"], new_frame["id"]);
+
+    let new_film = force(film, "d").await.json();
+    assert_eq!((parents(&node, id(&new_film["id"])), codes(&new_film)), (vec![id(&new_frame["id"])], vec![]));
+}
+
+#[tokio::test]
+async fn a_forced_retry_is_refused_until_all_nodes_are_updated() {
+    let (app, node) = start_at_level(6);
+    let job = id(&post(&app, "/jobs", json!({"class": "echo"})).await["id"]);
+    succeed(&node, job);
+    let refused = call(&app, &format!("POST /api/v1/jobs/{job}/retry?force=1"), &[], "").await;
+    assert!(
+        refused.status == 422 && refused.text().contains("after all nodes are updated"),
+        "{}",
+        refused.text()
+    );
+}

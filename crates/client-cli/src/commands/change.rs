@@ -93,6 +93,11 @@ impl Change {
         Self::new("retry", &JobState::UNSUCCESSFUL, Kind::Retry)
     }
 
+    pub(super) fn forced_retry() -> Self {
+        let states = &[JobState::Succeeded, JobState::Failed, JobState::Cancelled];
+        Self { query: "?force=1", states, ..Self::retry() }
+    }
+
     pub(super) fn hold() -> Self {
         let none = "no job matches that waits and is not held";
         Self { none, ..Self::new("hold", &JobState::WAITING, Kind::Adjust("held".into())) }

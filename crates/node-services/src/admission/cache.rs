@@ -140,7 +140,7 @@ pub(crate) async fn find(
 ) -> Option<BTreeMap<CacheKey, Arc<Job>>> {
     let history = client.node.handle.history.now()?;
     let mut found = history.answers(keys, limit_bytes).await.ok()?;
-    found.retain(|_, job| !view.ledger.has_forgotten(job));
+    found.retain(|key, job| !view.ledger.has_forgotten(job) && !view.ledger.is_withdrawn(key));
     for (key, job) in found.clone() {
         let files = job.result.as_ref().map(|result| result.stored_files.clone()).unwrap_or_default();
         // The new job names these files too. A result without them answers nobody.

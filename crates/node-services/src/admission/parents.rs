@@ -7,10 +7,11 @@ use std::time::Duration;
 use http_service::{Problem, ProblemKind};
 use node::NodeView;
 use protocol::submit::FieldError;
-use protocol::{JobId, JobSpec, JobState, Request, limits};
+use protocol::{JobId, JobSpec, JobState, Parent, Request, limits};
 
 use crate::NodeClient;
 use crate::problem;
+use crate::retry::{Lineage, is_unmet, was_forced};
 
 /// The jobs of a request, which may wait for each other, and their batch, which the final one waits for.
 #[derive(Clone, Copy)]
@@ -46,13 +47,52 @@ pub(super) fn are_unknown(request: &Request) -> bool {
     request.jobs().iter().any(|spec| own.has_other_parents(spec))
 }
 
-/// Writes into each job how the jobs in its `after` ended. Fails if one of those is unknown.
-pub(super) async fn look_up(client: &NodeClient, request: &mut Request) -> Result<(), Problem> {
-    let own = OwnJobs::of(request);
+/// Whether a retry relies on the success of this parent, whose result a forced retry may have replaced since.
+fn is_reused(job: &JobSpec, parent: &Parent) -> bool {
+    let is_own_batch = job.extensions.batch == Some(parent.job);
+    job.extensions.retry_of.is_some()
+        && parent.ended == Some(JobState::Succeeded)
+        && !is_unmet(parent)
+        && !is_own_batch
+}
+
+pub(super) fn are_reused(request: &Request) -> bool {
+    request.jobs().iter().any(|job| job.extensions.after.iter().any(|parent| is_reused(job, parent)))
+}
+
+/// Lets retries wait for the new runs of such parents.
+pub(super) async fn follow_forced(client: &NodeClient, request: &mut Request) -> Result<(), Problem> {
+    let view = majority_view(client).await?;
+    for job in request.jobs_mut() {
+        for index in 0..job.extensions.after.len() {
+            let parent = job.extensions.after[index];
+            if !is_reused(job, &parent) {
+                continue;
+            }
+            let newest = match view.ledger.batch(parent.job) {
+                Some(batch) if batch.end() != parent.ended => parent.job,
+                None if was_forced(&view, parent.job) => {
+                    Lineage::read(client, &view, &[parent.job]).await?.newest_from(parent.job)
+                }
+                _ => continue,
+            };
+            Arc::make_mut(job).extensions.after[index] = Parent { job: newest, ended: None, ..parent };
+        }
+    }
+    Ok(())
+}
+
+async fn majority_view(client: &NodeClient) -> Result<NodeView, Problem> {
     // As long as a submission waits for a leader.
     let patience = Duration::from_millis(limits::WRITE_TIMEOUT_MS);
     let detail = "the jobs in after are unknown, because no majority can be reached; repeating is safe";
-    let view = client.majority_view(patience, detail).await?;
+    client.majority_view(patience, detail).await
+}
+
+/// Writes into each job how the jobs in its `after` ended. Fails if one of those is unknown.
+pub(super) async fn look_up(client: &NodeClient, request: &mut Request) -> Result<(), Problem> {
+    let own = OwnJobs::of(request);
+    let view = majority_view(client).await?;
     // The answer to a repeated request does not depend on its parents, which may be forgotten by now.
     if super::keys::of(request).is_some_and(|(key, _)| view.ledger.job_of_key(key).is_some()) {
         return Ok(());

@@ -64,6 +64,15 @@ impl Lineage {
         self.runs.get(&self.first(id)).and_then(|runs| runs.last()).copied().unwrap_or(id)
     }
 
+    /// The newest run that goes back to this very run.
+    #[must_use]
+    pub fn newest_from(&self, mut id: JobId) -> JobId {
+        while let Some(retry) = self.retries(id).first() {
+            id = *retry;
+        }
+        id
+    }
+
     /// All runs of this job, oldest first.
     #[must_use]
     pub fn runs(&self, id: JobId) -> Vec<JobId> {

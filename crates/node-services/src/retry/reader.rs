@@ -11,15 +11,15 @@ use super::lineage::{Lineage, Link};
 use crate::limits::{RUNS_TIMEOUT, SCAN_PAGE_JOBS};
 use crate::{NodeClient, problem};
 
-/// Sets `first_run` and `retried_as`. Reads nothing unless a job is a retry, has failed, was cancelled or has `retried_as` already.
+/// Sets `first_run` and `retried_as`. Reads nothing unless a job is a retry, or may have one.
 /// If the history cannot tell within [`RUNS_TIMEOUT`], both are left out, so that the jobs can still be shown.
 pub async fn add_runs(client: &NodeClient, view: &NodeView, jobs: Vec<&mut api_types::Job>) {
     let mut ids = Vec::new();
     let mut wanted = Vec::new();
     for job in jobs {
         let may_have_retry = job.retried_as.take().is_some() || matches!(&*job.state, "failed" | "cancelled");
-        if (may_have_retry || job.retry_of.is_some())
-            && let Ok(id) = job.id.parse()
+        if let Ok(id) = job.id.parse()
+            && (may_have_retry || job.retry_of.is_some() || (job.has_succeeded() && was_forced(view, id)))
         {
             ids.push(id);
             wanted.push(job);
@@ -36,6 +36,12 @@ pub async fn add_runs(client: &NodeClient, view: &NodeView, jobs: Vec<&mut api_t
         job.first_run = (first != id).then(|| first.to_string());
         job.retried_as = lineage.retries(id).first().map(JobId::to_string);
     }
+}
+
+/// Whether a job that has succeeded has a retry. The ledger tells this without a search, as long as it has the retry's key.
+#[must_use]
+pub fn was_forced(view: &NodeView, id: JobId) -> bool {
+    view.ledger.job_of_key(&storage::retry_key(id)).is_some()
 }
 
 impl Lineage {

@@ -62,6 +62,7 @@
 //! | 7 | [`crate::ClusterChange::AccountRules`], with which the schedules of all members who have the role `own` are bounded |
 //! | 7 | [`CHANNEL_LEVEL`]: the field `interactive` of a job, channels, and version 3 of the handover record |
 //! | 7 | [`crate::update`]: [`crate::Command::Update`], its request and fact, [`crate::ToNode::TimeLimits`]; `updated` of a job |
+//! | 7 | [`crate::forced`]: that field of a retry, with which it replaces a succeeded job in its batch |
 //!
 //! The ledger holds the level of its cluster. The leader raises it when all members know the next one. **Whatever is new is
 //! used only after that:** a command, a field of a job, a kind of fact, a piece of a snapshot, a message or a request. So

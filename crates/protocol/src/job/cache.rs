@@ -30,6 +30,12 @@ impl JobExtensions {
     pub fn lookup_rule(&self) -> Option<&CacheRule> {
         self.answer_rule().filter(|_| !self.needs_resolution() && !self.held)
     }
+
+    /// In a [forced](crate::forced) retry: the key whose earlier results answer no job any more.
+    #[must_use]
+    pub fn withdrawn_key(&self) -> Option<CacheKey> {
+        self.forced.as_ref()?.cache_key
+    }
 }
 
 impl JobSpec {
@@ -74,6 +80,11 @@ impl Job {
         let rule = self.spec.extensions.cache.as_ref().filter(|rule| rule.answer.is_none())?;
         let is_whole = self.result.as_ref().is_some_and(|outcome| !outcome.truncated);
         (self.state == JobState::Succeeded && is_whole).then_some(rule.key)
+    }
+
+    /// The keys for which this ended job replaces earlier results: its own, and the one that it has [withdrawn](JobExtensions::withdrawn_key).
+    pub fn replaced_keys(&self) -> impl Iterator<Item = CacheKey> + use<> {
+        self.answers_key().into_iter().chain(self.spec.extensions.withdrawn_key())
     }
 }
 

@@ -18,6 +18,7 @@ pub mod chunk_rounds;
 #[macro_use]
 mod encoding;
 pub mod failed_nodes;
+pub mod forced;
 pub(crate) mod private_env;
 
 use alloc::boxed::Box;
@@ -49,6 +50,7 @@ use crate::warning::{self, Warning};
 use crate::webhook::Webhook;
 use crate::workdir_id::{self, WorkdirId};
 use encoding::{Stored, Wire};
+use forced::Forced;
 use private_env::PrivateEnv;
 
 // A row: the variant in the encoding, the field, its type, the level of the cluster that it needs ([`crate::level`]), whether jobs that
@@ -172,6 +174,8 @@ extensions! {
     Interactive interactive: bool, level crate::level::CHANNEL_LEVEL, cached false;
     /// Whether the job was [updated](crate::update), so that its node may have an older time limit. Set by the ledger.
     Updated updated: bool, level crate::update::LEVEL, cached false;
+    /// Set if the job in `retry_of` has succeeded.
+    Forced forced: Option<Box<Forced>>, level forced::LEVEL, cached false, as "force";
     /// Any text.
     [feature "next-level"]
     Note note: Option<String>, level crate::LEVEL, cached false;

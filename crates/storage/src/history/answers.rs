@@ -1,7 +1,7 @@
 //! Finds the results that can answer later, identical jobs ([`protocol::cache`]).
 //!
 //! The table `answers` has the newest such result for each key. Rows are written with their jobs, whether those come from the log or from
-//! a peer, so every node can answer.
+//! a peer, so every node can answer. The row of a key that a forced retry has withdrawn names that retry, even if it answers nobody.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,6 +60,7 @@ impl History {
                 add_newest(&mut found, *key, job);
             }
         }
+        found.retain(|key, job| job.answers_key() == Some(*key));
         Ok(found)
     }
 
@@ -96,7 +97,7 @@ pub(super) async fn put(
 ) -> Result<(), sqlx::Error> {
     let mut newest = JobsByKey::new();
     for job in jobs.values() {
-        if let Some(key) = job.answers_key() {
+        for key in job.replaced_keys() {
             add_newest(&mut newest, key, Arc::clone(job));
         }
     }

@@ -65,7 +65,7 @@ impl HistoryBatch {
     pub(crate) fn put(&mut self, job: Arc<Job>) {
         let result = job.result.as_ref().map_or(0, |result| result.output.len() + result.stderr.len());
         self.bytes += job.spec.weight_bytes() + result as u64;
-        self.answers.extend(job.answers_key().map(|key| (key, Arc::clone(&job))));
+        self.answers.extend(job.replaced_keys().map(|key| (key, Arc::clone(&job))));
         self.jobs.push(job);
     }
 

@@ -54,7 +54,7 @@ impl Retries {
     }
 }
 
-/// The idempotency key with which calls by a filter retry a job. Contains a control character, which keys of users cannot contain.
+/// The idempotency key with which calls by a filter, and forced retries, retry a job. Contains a control character, which keys of users cannot contain.
 #[must_use]
 pub fn retry_key(of: JobId) -> String {
     format!("\u{1}retry {of}")
@@ -91,7 +91,7 @@ fn pair(job: &Job) -> Option<(JobId, JobId)> {
     Some((job.spec.extensions.retry_of?, job.id))
 }
 
-/// Like [`History::retries`], but recent jobs are answered by the ledger alone: the index may have much to catch up on.
+/// Like [`History::retries`], but with all forced retries. Recent jobs are answered by the ledger alone: the index may have much to catch up on.
 ///
 /// # Errors
 /// The database cannot be read at the moment.
@@ -102,11 +102,11 @@ pub async fn retries_from(
 ) -> Result<Arc<Retries>, HistoryError> {
     let jobs = (ledger.last_order() + 1).saturating_sub(lowest);
     if let Some(history) = history.filter(|_| jobs > RETRIES_SCANNED) {
-        return history.retries(ledger, lowest).await;
+        return history.read_retries(ledger, lowest, true).await;
     }
     let (pairs, held) = in_ledger(ledger.clone(), lowest).await;
     if let Some(history) = history.filter(|_| held < jobs) {
-        return history.retries(ledger, lowest).await;
+        return history.read_retries(ledger, lowest, true).await;
     }
     let mut index = RetryIndex::default();
     index.add(pairs);
@@ -114,12 +114,21 @@ pub async fn retries_from(
 }
 
 impl History {
-    /// Returns the retries of all jobs from the acceptance number `lowest` on, at least as of this ledger. A call that is dropped keeps
-    /// what it has read for the next one.
+    /// Returns the retries of all unsuccessful jobs from the acceptance number `lowest` on, at least as of this ledger. A call that is
+    /// dropped keeps what it has read for the next one.
     ///
     /// # Errors
     /// The database cannot be read at the moment.
     pub async fn retries(&self, ledger: &Ledger, lowest: u64) -> Result<Arc<Retries>, HistoryError> {
+        self.read_retries(ledger, lowest, false).await
+    }
+
+    async fn read_retries(
+        &self,
+        ledger: &Ledger,
+        mut lowest: u64,
+        has_forced: bool,
+    ) -> Result<Arc<Retries>, HistoryError> {
         let mut index = self.0.retries.lock().await;
         if index.provisional_since.take_if(|since| since.elapsed() > RETRIES_PROVISIONAL).is_some() {
             index.read = None;
@@ -147,7 +156,9 @@ impl History {
             index.read = Some((low, high));
         }
         // A retry ends after its old job, so it is in the tables only if that one is.
-        let lowest = if lowest < low { self.first_unsuccessful(lowest).await? } else { low };
+        if lowest < low && !has_forced {
+            lowest = self.first_unsuccessful(lowest).await?;
+        }
         while lowest < low {
             let next = lowest.max(low.saturating_sub(READ_HEADS));
             index.add(self.pairs(next, low).await?);

@@ -35,7 +35,7 @@ const COMMON_FLAGS: [(&[&str], &str); 18] = [
     ),
     (&["wait"], "timeout state name batch label user since json"),
     (&["output"], "follow tail stderr csv files state name batch label"),
-    (&["retry"], "state name batch reason timeout memory env input yes"),
+    (&["retry"], "state name batch reason timeout memory env input force yes"),
     (&["update"], "timeout memory cpu gpus set-node limit-concurrency batch name"),
     (&["batch retry"], "timeout memory env input payload max-attempts final"),
     (&["up"], "workers slots dir port restore isolate config webhook-allow"),

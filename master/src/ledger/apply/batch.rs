@@ -122,7 +122,7 @@ impl EntryApplier<'_> {
         if fits { Ok(()) } else { Err(Refusal::BatchOpen { batch: round.batch }) }
     }
 
-    /// Counts items as open whose jobs did not succeed and are replaced by these.
+    /// Counts items as open whose jobs are replaced by these.
     fn replace_items(&mut self, batch: JobId, retries: &[Arc<JobSpec>]) {
         if self.ledger.breaks(Mutant::CountsRetries) {
             self.ledger.batches.change(batch, |record| record.counts.open += retries.len() as u32);
@@ -130,15 +130,21 @@ impl EntryApplier<'_> {
         }
         self.ledger.batches.change(batch, |record| {
             for retry in retries.iter().map(|spec| &spec.extensions) {
-                let Some(state) =
-                    retry.retry_of.and_then(|old| Arc::make_mut(&mut record.unsuccessful).remove(&old))
-                else {
+                let failure =
+                    retry.retry_of.and_then(|old| Arc::make_mut(&mut record.unsuccessful).remove(&old));
+                let Some(state) = failure.or(retry.forced.as_ref().map(|_| JobState::Succeeded)) else {
                     continue;
                 };
-                record.change_counts(retry.step.as_ref().map(|step| step.position), |counts| {
+                let position = retry.step.as_ref().map(|step| step.position);
+                record.change_counts(position, |counts| {
                     *counts.of(state) -= 1;
                     counts.open += 1;
                 });
+                if retry.forced.as_ref().is_some_and(|forced| forced.was_cached)
+                    && let Some(step) = position.and_then(|position| record.steps.get_mut(position))
+                {
+                    step.cached = step.cached.saturating_sub(1);
+                }
             }
         });
     }
@@ -161,6 +167,7 @@ impl EntryApplier<'_> {
         let counts = match &record.final_job {
             // While items are open, the final job must not start.
             Some(last) if is_final => has_ended && last.end != Some(JobState::Succeeded),
+            _ if self.is_forced(record, old, spec) => true,
             _ => record.unsuccessful.contains_key(&old),
         };
         if !counts {
@@ -180,6 +187,17 @@ impl EntryApplier<'_> {
         });
         self.ledger.batches.note_submitters(batch, core::slice::from_ref(spec));
         true
+    }
+
+    /// Whether a retry replaces a job that has succeeded. The record does not name those, so this relies on the gateway, and on the
+    /// idempotency key that all forced retries of one job have.
+    fn is_forced(&self, record: &BatchRecord, old: JobId, retry: &JobSpec) -> bool {
+        let step = retry.extensions.step.as_ref().and_then(|step| record.steps.get(step.position));
+        let counts = step.map_or(record.counts, |step| step.counts);
+        retry.extensions.forced.is_some()
+            && self.ledger.level() >= protocol::forced::LEVEL
+            && counts.succeeded > 0
+            && !record.retried.contains_key(&old)
     }
 
     /// Cancels all open jobs of a batch at once, so that none starts because another one was cancelled.

@@ -19,9 +19,9 @@ use serde_json::{Map, Value};
 
 use crate::commands::change::{Change, ChangeFlags};
 use crate::requests::client::{self, Client};
-use crate::requests::routes::{self, BATCHES};
+use crate::requests::routes::{self, BATCHES, JobOrBatch};
 use crate::results::ends;
-use crate::selection::{Purpose, Selection};
+use crate::selection::{Part, Purpose, Selection};
 use crate::submission::files::read_script;
 use crate::submission::job_options::{ChangeableOptions, JobOptions, pair};
 use crate::terminal::exit::{Exit, Failure, Outcome};
@@ -36,6 +36,9 @@ pub struct RetryCommand {
     /// Run only the selected jobs again, and at once, even if they were to start after others
     #[arg(long)]
     no_dependents: bool,
+    /// Also run the named jobs again if they have succeeded; the jobs that depended on them do not follow
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     selected: ChangeFlags,
     #[command(flatten)]
@@ -153,9 +156,13 @@ fn keep_braces(changes: &mut Map<String, Value>) {
 
 /// Runs `retry`.
 pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
-    let RetryCommand { dependents, no_dependents, selected: ChangeFlags { yes, jobs }, changes } = flags;
-    let mut change = Change::retry();
+    let RetryCommand { dependents, no_dependents, force, selected: ChangeFlags { yes, jobs }, changes } =
+        flags;
+    let mut change = if force { Change::forced_retry() } else { Change::retry() };
     let mut jobs = jobs.resolve(client, Purpose::Change(change.states)).await?;
+    if force {
+        check_forced(client, &jobs).await?;
+    }
     let has_file = changes.script.is_some();
     let mut changes = changes.fields(client, &jobs, false).await?;
     change.confirm(client, &mut jobs, yes).await?;
@@ -176,7 +183,9 @@ pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
         keep_braces(&mut changes);
     }
     change.route = "resubmit";
-    change.query = if no_dependents { "?dependents=0" } else { "" };
+    if no_dependents {
+        change.query = if force { "?force=1&dependents=0" } else { "?dependents=0" };
+    }
     change.body = Some(Value::Object(changes));
     match change.send(client, &jobs).await {
         // A node of 0.3.0 refuses this field by name.
@@ -188,6 +197,25 @@ pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
         }
         sent => sent,
     }
+}
+
+/// Refuses filters and batches, with which one word would replace many results.
+async fn check_forced(client: &Client, jobs: &Selection) -> Result<(), Failure> {
+    for part in &jobs.parts {
+        let is_job = match part {
+            Part::Id(id) => matches!(client.job_or_batch(*id).await?, JobOrBatch::Job(_)),
+            Part::Filter(_) => false,
+        };
+        if !is_job {
+            return Err(Failure::usage(
+                "--force takes the ids or numbers of jobs, not a batch or a filter; understudy jobs --batch NAME lists them",
+            ));
+        }
+    }
+    if client.status().await?.level < protocol::forced::LEVEL {
+        return Err(Failure::error("--force works only after all nodes are updated"));
+    }
+    Ok(())
 }
 
 /// Runs `batch retry`.

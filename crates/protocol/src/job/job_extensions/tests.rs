@@ -236,6 +236,13 @@ fn updated_keeps_its_bytes() {
 }
 
 #[test]
+fn forced_keeps_its_bytes() {
+    let forced = Some(Box::new(Forced { cache_key: Some([9; 32]), was_cached: true }));
+    let job = JobExtensions { forced, ..JobExtensions::default() };
+    assert_eq!((codec::encode(&job), job.level()), ([&[2, 1, 58, 1][..], &[9; 32], &[1]].concat(), 7));
+}
+
+#[test]
 fn a_hold_keeps_its_bytes() {
     let held = JobExtensions { held: true, ..JobExtensions::default() };
     assert_eq!((codec::encode(&held), held.level()), (vec![2, 1, 23], 2));

@@ -70,3 +70,19 @@ async fn a_retry_is_known_wherever_it_is_kept_and_whenever_it_came() {
     assert_eq!(history.retries(&model.ledger, 0).await.unwrap().of(JobId(2)), Some(JobId(102)));
     history.close().await;
 }
+
+#[tokio::test]
+async fn a_forced_retry_is_found_although_no_job_has_failed() {
+    let folder = TempDir::new().unwrap();
+    let (mut model, history) = (Model::new(), open(folder.path()).await);
+    model.run(1, submit::defaults("echo"));
+    let mut forced = submit::defaults("echo");
+    forced.extensions.retry_of = Some(JobId(1));
+    model.run(2, forced);
+    run_some(&mut model, 10);
+    push_all(&mut model, &history);
+    wait_written(&history, model.ledger.applied()).await;
+    let retries = crate::retries_from(&model.ledger, Some(&history), 1).await.unwrap();
+    assert_eq!(retries.of(JobId(1)), Some(JobId(2)));
+    history.close().await;
+}
