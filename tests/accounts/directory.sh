@@ -30,6 +30,8 @@ soon is 9 job_folders
 
 # On a, the directory service stops answering about groups. Who has just worked goes on, and who has not is told why.
 anna a 'understudy run --node a -- true'
+# An idle runner retires after a minute, and a new one needs the directory service.
+anna a 'understudy submit --node a --name busy -- sleep 3600' >/dev/null
 cp /usr/bin/getent getent
 printf '#!/bin/sh\n[ "$1" != group ] || { touch %s/asked-$(id -u); kill -KILL $$; }\nexec %s/getent "$@"\n' "$MACHINES" "$MACHINES" | install /dev/stdin silent
 machines as root a mount --bind "$MACHINES/silent" /usr/bin/getent
@@ -60,3 +62,4 @@ rm -f asked-*
 works_unanswered() { anna a 'understudy run --node a -- true' && test -e "asked-$(stat -c %u "$homes/understudy")"; }
 soon works_unanswered
 is anna anna a 'understudy run --node a -- id -un'
+anna a 'understudy cancel busy' >/dev/null 2>&1
