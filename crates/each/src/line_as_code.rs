@@ -26,7 +26,7 @@ pub(super) fn warning(
     None
 }
 
-/// The same for the changes of one job.
+/// The warning about a cell that the changed command of a retry would run as code.
 pub(super) fn warning_of_retry(
     changes: &Map<String, Value>,
     placeholders: &Placeholders,

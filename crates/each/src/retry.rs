@@ -23,7 +23,7 @@ const USUAL_REPLACEMENT: &str = "@@";
 /// What becomes of some changes for one job.
 #[derive(Debug, Default)]
 pub struct FilledChanges {
-    /// Those that had placeholders, now with the job's cells.
+    /// The changed fields that had placeholders, with the job's cells in their place.
     pub fields: Fields,
     /// About the first placeholder that stays, or cell that becomes code.
     pub warning: Option<Warning>,
@@ -70,10 +70,11 @@ impl FilledChanges {
             let new = match (name.as_str(), value) {
                 ("payload", Value::String(text)) if ["sh", "python"].contains(&class) => {
                     // Released clients and the form send a file like typed text, and Python has `{name}` in its f-strings.
-                    let is_shell = script::is_shell(class, text);
-                    let Some(script) =
-                        script::fill(class, text, placeholders, &values).ok().filter(|_| is_shell)
-                    else {
+                    let mut filled = None;
+                    if script::is_shell(class, text) {
+                        filled = script::fill(class, text, placeholders, &values).ok();
+                    }
+                    let Some(script) = filled else {
                         let first = placeholders.used_in(text).next().map(String::from);
                         self.keep(
                             first,
@@ -94,7 +95,9 @@ impl FilledChanges {
     }
 
     fn keep(&mut self, placeholder: Option<String>, why: &str) {
-        if let Some(placeholder) = placeholder.filter(|_| self.warning.is_none()) {
+        if self.warning.is_none()
+            && let Some(placeholder) = placeholder
+        {
             let text = format!("the job gets {} as text, because {why}", safe(&placeholder));
             self.warning = Some(WarningCode::Placeholder.with(text));
         }
@@ -136,8 +139,11 @@ fn first_in(fields: &Fields, placeholders: &Placeholders) -> Option<String> {
 /// Warns if a changed job no longer gets a cell or the line that its labels show.
 #[must_use]
 pub fn lost_value(old: &JobSpec, new: &JobSpec) -> Option<Warning> {
+    if new.extensions.step.is_some() {
+        return None;
+    }
     let line = || Some(vec![(ITEM_LABEL.to_string(), new.labels.get(ITEM_LABEL)?.clone())]);
-    let cells = cells_of(&new.labels).or_else(line).filter(|_| new.extensions.step.is_none())?;
+    let cells = cells_of(&new.labels).or_else(line)?;
     let (name, cell) = cells.iter().find(|(_, cell)| has_text(old, cell) && !has_text(new, cell))?;
     let text = format!(
         "the changed job no longer gets {name}={}, but the table of its batch still shows that; --set-label changes what it shows",

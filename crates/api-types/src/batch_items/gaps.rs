@@ -83,7 +83,10 @@ impl DiscardedFiles {
     /// Adds an item that was read as a whole.
     pub fn add(&mut self, item: &Item) {
         let job = &item.job;
-        let Some(result) = job.result.as_ref().filter(|_| job.has_succeeded()) else { return };
+        if !job.has_succeeded() {
+            return;
+        }
+        let Some(result) = &job.result else { return };
         self.has_results |=
             item.files_in.is_some() || result.files.as_ref().is_some_and(|files| !files.is_empty());
         let has_warning =

@@ -84,9 +84,9 @@ pub(super) async fn follow_forced(client: &NodeClient, request: &mut Request) ->
 
 async fn majority_view(client: &NodeClient) -> Result<NodeView, Problem> {
     // As long as a submission waits for a leader.
-    let patience = Duration::from_millis(limits::WRITE_TIMEOUT_MS);
+    let timeout = Duration::from_millis(limits::WRITE_TIMEOUT_MS);
     let detail = "the jobs in after are unknown, because no majority can be reached; repeating is safe";
-    client.majority_view(patience, detail).await
+    client.majority_view(timeout, detail).await
 }
 
 /// Writes into each job how the jobs in its `after` ended. Fails if one of those is unknown.
