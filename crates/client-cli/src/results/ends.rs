@@ -21,6 +21,7 @@ pub(crate) fn print_failure(job: &Job, name: &str) {
 /// Lists files that were removed with a job's folder because no `--output` named them.
 pub(crate) fn print_removed(names: &[String]) {
     let Some(first) = names.first() else { return };
+    let first = text::quoted(first);
     notes::print(&safe(&format!(
         "removed with the job's folder: {}; --output {first} keeps it, --here runs the job in the current folder",
         names.join(", ")
