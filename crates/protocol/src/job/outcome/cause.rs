@@ -20,7 +20,7 @@ const CAUSE_TAIL_BYTES: usize = 16 << 10;
 /// Most characters of the text of a cause.
 const CAUSE_CHARS: usize = 300;
 /// Lines that programs print after their error, by how they begin.
-const TRAILERS: [&str; 16] = [
+const TRAILERS: [&str; 17] = [
     "Node.js v",
     "note: run with `RUST_BACKTRACE",
     "note: Some details are omitted",
@@ -37,6 +37,7 @@ const TRAILERS: [&str; 16] = [
     "Try '",
     "tar: Error is not recoverable",
     "tar: Exiting with failure",
+    "Set the environment variable HYDRA_FULL_ERROR",
 ];
 /// Standard output is mostly about progress. Its last line counts only with one of these texts.
 const ERROR_WORDS: [&str; 12] = [

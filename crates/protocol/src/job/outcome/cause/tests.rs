@@ -116,6 +116,10 @@ fn the_line_is_the_error_and_not_what_follows_it() {
             "ZeroDivisionError: x",
         ),
         ("Error: boom\n    at main (/a.js:1:7) {\n  code: 'E'\n}\n\nNode.js v20.1.0\n", "Error: boom"),
+        (
+            "ValueError: boom\n\nSet the environment variable HYDRA_FULL_ERROR=1 for a complete stack trace.\n",
+            "ValueError: boom",
+        ),
         ("java.io.IOException: a\n\tat A.b(A.java:1)\nCaused by: B: b\n\t... 3 more\n", "Caused by: B: b"),
         ("thread 'main' panicked at a.rs:2:5:\nboom\nnote: run with `RUST_BACKTRACE=1` to see\n", "boom"),
         (
