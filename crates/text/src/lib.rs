@@ -7,6 +7,7 @@
 extern crate alloc;
 
 pub mod file;
+pub mod python;
 mod safe;
 mod size;
 pub mod terminal;

@@ -45,8 +45,8 @@ impl MissingFile {
 }
 
 fn missing_path(error: &str) -> Option<String> {
-    if let Some(module) = error.strip_prefix("ModuleNotFoundError: No module named ") {
-        return Some(format!("{}.py", module.trim_matches('\'')));
+    if let Some(module) = text::python::missing_module(error) {
+        return Some(format!("{module}.py"));
     }
     let error = error.strip_prefix("FileNotFoundError: ")?;
     let path = match error.strip_prefix("[Errno 2] No such file or directory: ") {

@@ -183,7 +183,7 @@ impl Runner {
                 let mut outcome =
                     outcome(exit, kill_reason, times.limits, &held.capture, usage.memory_peak_bytes);
                 outcome.warnings.extend(killed);
-                outcome.warnings.extend(failed_import::warning(&files, &outcome).await);
+                outcome.warnings.extend(failed_import::warning(&files, supervisor.work(), &outcome).await);
                 let home = if is_folder_clean { None } else { MissingHome::of(&files) };
                 let work = (supervisor.work(), is_folder_clean);
                 let mut outcome = files.add_to(outcome, work, &workdir, running, &held.capture).await;

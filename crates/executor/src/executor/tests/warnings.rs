@@ -55,15 +55,21 @@ fn deleted_files_are_named_if_the_job_has_no_other_result() {
 fn a_failed_import_from_the_folder_names_the_command() {
     let (folder, project) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let fixture = Fixture::new(folder.path());
-    std::fs::write(project.path().join("model.py"), "").unwrap();
+    let files = ["model.py", "utils/a.py", "logs/a.txt"];
+    for path in files.map(|name| project.path().join(name)) {
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, "").unwrap();
+    }
     for (spec, is_named) in [
         (job("python", "import model"), true),
         (sh("#!/usr/bin/env python3\nimport model"), true),
+        (job("python", "import utils.a"), true),
         (job("python", "import absent"), false),
+        (job("python", "import logs"), false),
         (sh("python3 -I -c 'import model'"), false),
     ] {
         let (mut with_input, mut in_project) = (spec.clone(), spec);
-        with_input.extensions.files.insert("model.py".into(), "".into());
+        with_input.extensions.files.extend(files.map(|name| (name.into(), "".into())));
         in_project.extensions.workdir = project.path().to_str().map(String::from);
         for spec in [with_input, in_project] {
             let outcome = fixture.run_to_end(1, spec);
