@@ -84,7 +84,7 @@ impl Search {
                     let cause = format!(
                         "several jobs write {name} in {folder}, so a job may get the result of another"
                     );
-                    return Some(with_advice(&cause, &name));
+                    return Some(with_advice(&cause, &name, job));
                 }
             }
         }
@@ -108,7 +108,7 @@ impl Search {
                     left = left.checked_sub(writer.extensions.outputs.len())?;
                     for name in selected_files(writer, pattern) {
                         if *writers.entry(name).or_insert(id) != id {
-                            return Some(text("several jobs", name));
+                            return Some(text("several jobs", name, writer));
                         }
                     }
                 }
@@ -128,7 +128,7 @@ impl Search {
             for need in all_needs.iter().filter(|need| need.position == step.position) {
                 left = left.checked_sub(writer.extensions.outputs.len())?;
                 if let Some(name) = selected_files(writer, need.pattern.as_deref()).first() {
-                    return Some(text(&format!("all jobs of the step {}", step.name), name));
+                    return Some(text(&format!("all jobs of the step {}", step.name), name, writer));
                 }
             }
         }
@@ -181,8 +181,12 @@ fn selected_files<'a>(job: &'a JobSpec, pattern: Option<&str>) -> Vec<&'a String
 fn is_one_file(job: &JobSpec, name: &str) -> bool {
     let extension = Path::new(name).extension().unwrap_or_default().to_string_lossy();
     let mut inputs = job.extensions.stored_files.iter();
+    // Outside of steps, braces are a pattern only with a comma.
+    let has_braces = name.contains('{') && (name.contains(',') || job.extensions.step.is_some());
     extension.starts_with(char::is_alphabetic)
-        && !name.contains(['*', '?', '[', '{'])
+        && !name.ends_with('/')
+        && !name.contains(['*', '?', '['])
+        && !has_braces
         && !inputs.any(|input| input.kind == FileKind::Archive && input.name == name)
 }
 
@@ -197,16 +201,27 @@ fn selects(pattern: &str, file: &Path) -> bool {
     found.iter().any(|path| path != file || !pattern.ends_with('/'))
 }
 
-fn text(writers: &str, name: &str) -> String {
+fn text(writers: &str, name: &str, writer: &JobSpec) -> String {
     let cause = format!(
         "{writers} have the output {name}, so the job that takes their results will fail if these files differ"
     );
-    with_advice(&cause, name)
+    with_advice(&cause, name, writer)
 }
 
-fn with_advice(cause: &str, name: &str) -> String {
+/// `writer` is one of the jobs.
+fn with_advice(cause: &str, name: &str, writer: &JobSpec) -> String {
     let (stem, extension) = name.rsplit_once('.').unwrap_or_default();
-    format!(
-        "{cause}; put the item or its parameters into the name, as in {stem}-{{}}.{extension} or {stem}-{{seed}}.{extension}"
-    )
+    let mut labels = writer.labels.clone();
+    if let Some(item) = Plan::parse(&writer.payload).and_then(|plan| plan.items.into_iter().next()) {
+        labels.extend(item.labels);
+    }
+    let Some(cells) = api_types::cells_of(&labels) else {
+        return format!("{cause}; put the item into the name, as in {stem}-{{}}.{extension}");
+    };
+    // A table does not replace `{}`.
+    let mut example = stem.trim_end_matches("-{}").to_string();
+    for (column, _) in cells {
+        example.push_str(&format!("-{{{column}}}"));
+    }
+    text::safe(&format!("{cause}; put the parameters into the name, as in {example}.{extension}"))
 }
