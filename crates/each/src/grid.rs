@@ -201,22 +201,55 @@ fn is_quoted(typed: &str) -> bool {
     typed.trim_start().starts_with('"')
 }
 
-/// The brackets that a value opens, less those that it closes. Those in quotes are meant as they are.
-fn open_brackets(typed: &str) -> isize {
+/// The brackets and single quotes that a value opens, less those that it closes. Those in double quotes are meant as they are.
+fn open_brackets(typed: &str, is_in_list: bool) -> isize {
     if is_quoted(typed) {
         return 0;
     }
-    typed.matches(['[', '(', '{']).count() as isize - typed.matches([']', ')', '}']).count() as isize
+    let brackets =
+        typed.matches(['[', '(', '{']).count() as isize - typed.matches([']', ')', '}']).count() as isize;
+    let has_odd_quotes = typed.matches('\'').count() % 2 == 1;
+    match typed.trim() {
+        value if has_odd_quotes && is_in_list && value.ends_with('\'') => brackets - 1,
+        value if has_odd_quotes && value.starts_with('\'') => brackets + 1,
+        _ => brackets,
+    }
 }
 
 /// The warning about a list such as `[2,4]`, which its comma has cut apart. `typed` has what stands between the commas.
 fn unmatched_bracket(name: &str, typed: &[&str]) -> Option<Warning> {
-    let first = typed.iter().find(|value| open_brackets(value) != 0)?.trim();
+    let first = typed.iter().find(|value| open_brackets(value, false) != 0)?.trim();
+    let kind = if first.starts_with('\'') { "quote" } else { "bracket" };
+    let values = quoted_values(typed);
+    // `[0.1,0.01]` and `range(0,5)` mostly stand for several jobs.
+    let advice = match values.len() {
+        1 => format!("for several jobs, write them as in {name}=0,2,4 or {name}=1..5; for a single value"),
+        _ => "to keep a list together".to_string(),
+    };
+    let mut axis = format!("{name}={}", values[0]);
+    for value in &values[1..] {
+        if axis.len() + value.len() > SHOWN_BYTES {
+            axis.push_str(",…");
+            break;
+        }
+        axis = format!("{axis},{value}");
+    }
+    let axis = text::truncated(&axis, 2 * SHOWN_BYTES);
+    let message = Message::new(safe(&format!(
+        "{name}: the value {} has an unmatched {kind}, because every comma starts a new value; {advice}, write ",
+        text::truncated(first, SHOWN_BYTES)
+    )));
+    let message = message.ending(&safe(axis), &safe(&text::quoted(axis)));
+    Some(message.of_flag("--grid").warning(WarningCode::TableCell))
+}
+
+/// The values with each list in double quotes.
+fn quoted_values(typed: &[&str]) -> Vec<String> {
     let mut values = Vec::new();
     let mut start = 0;
     let mut open = 0;
     for (index, value) in typed.iter().enumerate() {
-        open += open_brackets(value);
+        open += open_brackets(value, open > 0);
         if open > 0 && index + 1 < typed.len() {
             continue;
         }
@@ -229,16 +262,7 @@ fn unmatched_bracket(name: &str, typed: &[&str]) -> Option<Warning> {
         start = index + 1;
         open = 0;
     }
-    let mut axis = format!("{name}={}", values.join(","));
-    if axis.len() > SHOWN_BYTES {
-        axis = format!("{}…", text::truncated(&axis, SHOWN_BYTES));
-    }
-    let message = Message::new(safe(&format!(
-        "{name}: the value {} has an unmatched bracket, because every comma starts a new value; to keep a list together, write ",
-        text::truncated(first, SHOWN_BYTES)
-    )));
-    let message = message.ending(&safe(&axis), &safe(&text::quoted(&axis)));
-    Some(message.of_flag("--grid").warning(WarningCode::TableCell))
+    values
 }
 
 fn is_integer(text: &str) -> bool {

@@ -174,8 +174,8 @@ impl<'a> Jobs<'a> {
         let mut used: Vec<&str> = self.inputs.paths.iter().map(String::as_str).collect();
         used.extend(self.input_from.iter().flat_map(texts));
         for (name, value) in &self.template {
-            // A program does not see its labels.
-            if name != "labels" {
+            // A program does not see these.
+            if name != "labels" && name != "outputs" {
                 used.extend(texts(value));
             }
         }

@@ -102,6 +102,9 @@ fn a_list_that_commas_cut_apart_gets_its_quoted_form() {
         ("size=[2,4],[4,8]", Some(r#"size="[2,4]","[4,8]""#)),
         ("size=1,((2, 4),8),f(3)", Some(r#"size=1,"((2, 4),8)",f(3)"#)),
         ("size=a),(b", Some(r#"size="a)","(b""#)),
+        ("size='a,b',it's,'c,d'", Some(r#"size="'a,b'",it's,"'c,d'""#)),
+        ("size=[1,2]", Some(r#"them as in size=0,2,4 or size=1..5; for a single value, write size="[1,2]""#)),
+        ("size='a',dogs',5'", None),
         (r#"size="[2,4]","(",[3],f(x)"#, None),
     ] {
         let mut warnings = Vec::new();
@@ -114,7 +117,7 @@ fn a_list_that_commas_cut_apart_gets_its_quoted_form() {
 #[test]
 fn each_name_that_reaches_no_job_gets_a_warning() {
     for (job, unused) in [
-        (json!({"payload": "fit {a}", "labels": {"name": "{b}"}}), &["b", "c"][..]),
+        (json!({"payload": "fit {a}", "labels": {"name": "{b}"}, "outputs": ["{c}"]}), &["b", "c"][..]),
         (json!({"payload": "fit", "args": ["{a}"], "env": {"B": "{b}"}, "memory": "{c}G"}), &[]),
         (json!({"payload": "fit $1"}), &[]),
     ] {
