@@ -22,6 +22,12 @@ pub fn cells_of(labels: &BTreeMap<String, String>) -> Option<Vec<(String, String
 }
 
 impl Job {
+    /// The name of its step in a pipeline. A table or grid may have a column `step` too.
+    #[must_use]
+    pub fn step(&self) -> Option<&String> {
+        self.labels.get("step").filter(|_| !self.labels.contains_key(COLUMNS_LABEL))
+    }
+
     /// Its line or file, or its row as `rate=0.1 seed=7`.
     #[must_use]
     pub fn item(&self) -> Option<String> {
@@ -45,7 +51,9 @@ impl Job {
     }
 }
 
-fn has_word(text: &str, word: &str) -> bool {
+/// Whether `word` stands in the text without a letter or digit beside it.
+#[must_use]
+pub fn has_word(text: &str, word: &str) -> bool {
     text.match_indices(word).any(|(at, _)| {
         !text[..at].ends_with(char::is_alphanumeric)
             && !text[at + word.len()..].starts_with(char::is_alphanumeric)

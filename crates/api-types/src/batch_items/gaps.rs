@@ -92,7 +92,7 @@ impl DiscardedFiles {
         let has_warning =
             job.warnings.iter().any(|warning| warning.code == WarningCode::FilesDiscarded.name());
         // The Python client has a warning of its own, and the steps of a pipeline leave files on purpose.
-        if !has_warning && !job.is_python_call() && !job.labels.contains_key("step") {
+        if !has_warning && !job.is_python_call() && job.step().is_none() {
             self.add_names(&result.left_behind);
         }
     }
@@ -117,12 +117,24 @@ impl DiscardedFiles {
         if self.has_results { Vec::new() } else { self.names.into_iter().collect() }
     }
 
+    /// The value of `--output` that keeps this file. One such as `model-1.pt` may have another name in each job.
+    #[must_use]
+    pub fn output_for(name: &str) -> String {
+        let (folder, file) = name.split_at(name.rfind('/').map_or(0, |at| at + 1));
+        match file.rsplit_once('.') {
+            Some((stem, extension)) if !stem.chars().all(char::is_alphabetic) => {
+                format!("{folder}*.{extension}")
+            }
+            _ => name.to_string(),
+        }
+    }
+
     /// The warning about such names.
     #[must_use]
     pub fn warning(names: &[String]) -> Option<Warning> {
-        let first = text::quoted(names.first()?);
+        let first = text::quoted(&Self::output_for(names.first()?));
         Some(WarningCode::FilesDiscarded.with(text::safe(&format!(
-            "the jobs have no result files, and their folders were deleted with {}; --output {first} keeps that file",
+            "the jobs have no result files, and their folders were deleted with {}; --output {first} keeps it",
             names.join(", ")
         ))))
     }
@@ -166,5 +178,9 @@ mod tests {
         let keeps = json!({"state": "succeeded", "result": {"files": [{"name": "a"}]}});
         assert_eq!(names(&[saves.clone(), fails, saves.clone()]), ["model.pt"]);
         assert_eq!(names(&[saves, keeps]), [""; 0]);
+        let of_grid = json!({"state": "succeeded", "labels": {"columns": "step", "step": "1"}, "result": {"left_behind": ["m-1.pt"]}});
+        assert!(
+            DiscardedFiles::warning(&names(&[of_grid])).unwrap().text.ends_with("--output '*.pt' keeps it")
+        );
     }
 }

@@ -73,15 +73,22 @@ impl ValueSource {
     /// The path of an item's file in the result of its job. `None` if no file is to be read.
     #[must_use]
     pub fn path_of(&self, item: &Item) -> Option<String> {
+        let name = self.name_of(item)?;
+        if item.in_chunk {
+            return Some(format!("{}/{}/{name}", chunk::RESULTS, chunk::item_folder(item.number)));
+        }
+        Some(name)
+    }
+
+    /// The path of that file in the folder in which the item ran.
+    #[must_use]
+    pub fn name_of(&self, item: &Item) -> Option<String> {
         if *self == Self::Output || !item.job.has_succeeded() {
             return None;
         }
         let mut cells = cells_of(&item.job.labels).unwrap_or_default();
         cells.extend(item.job.labels.get(ITEM_LABEL).map(|line| (String::new(), line.clone())));
         let mut path = String::new();
-        if item.in_chunk {
-            path = format!("{}/{}/", chunk::RESULTS, chunk::item_folder(item.number));
-        }
         for part in self.name().split_inclusive('}') {
             path.push_str(replaced(part, &cells).as_deref().unwrap_or(part));
         }
@@ -128,7 +135,7 @@ fn replaced(text: &str, cells: &[(String, String)]) -> Option<String> {
 
 /// The jobs of a list or a table are alike, while a final job or another step has other files.
 fn without_file(job: &Job, name: &str) -> Result<Vec<Cell>, String> {
-    if job.item().is_none() || job.labels.contains_key("step") {
+    if job.item().is_none() || job.step().is_some() {
         return Ok(Vec::new());
     }
     Err(format!("the result has no file {name}"))

@@ -19,9 +19,10 @@ pub(crate) fn print_failure(job: &Job, name: &str) {
 }
 
 /// Lists files that were removed with a job's folder because no `--output` named them.
-pub(crate) fn print_removed(names: &[String]) {
+pub(crate) fn print_removed(names: &[String], of_several: bool) {
     let Some(first) = names.first() else { return };
-    let first = text::quoted(first);
+    let first =
+        text::quoted(&if of_several { api_types::DiscardedFiles::output_for(first) } else { first.clone() });
     notes::print(&safe(&format!(
         "removed with the job's folder: {}; --output {first} keeps it, --here runs the job in the current folder",
         names.join(", ")

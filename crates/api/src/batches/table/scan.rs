@@ -95,7 +95,7 @@ fn row(item: Item) -> ScannedRow {
     }
     add("call", values.call);
     add("problem", values.problem);
-    add("step", job.labels.get("step").cloned());
+    add("step", job.step().cloned());
     add("number", Some(number.to_string()));
     add("state", Some(job.state.clone()));
     if job.has_succeeded() {

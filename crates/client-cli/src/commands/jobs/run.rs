@@ -176,7 +176,7 @@ async fn print_installing(client: &Client, id: JobId) -> ! {
 fn print_removed_files(job: &Job) {
     let has_warning = job.warnings.iter().any(|warning| warning.code == WarningCode::FilesDiscarded.name());
     if !has_warning && let Some(result) = &job.result {
-        print_removed(&result.left_behind);
+        print_removed(&result.left_behind, false);
     }
 }
 

@@ -180,7 +180,7 @@ impl Tally {
             batch::print_failing_nodes(&summary);
             self.discarded.add_names(&summary.left_behind);
         }
-        ends::print_removed(&self.discarded.names());
+        ends::print_removed(&self.discarded.names(), true);
         if let Some(file) = &self.missing_file {
             file.hint(client).await.inspect(|hint| notes::print(hint));
         }
