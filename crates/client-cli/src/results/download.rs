@@ -33,6 +33,27 @@ pub(crate) fn path_of(id: &str, name: &str) -> String {
     format!("/api/v1/jobs/{id}/files/{}", name.split('/').map(encoded).collect::<Vec<_>>().join("/"))
 }
 
+/// Reads a result or an input until it ends or exceeds the limit. `None` if the job has no such file.
+pub(crate) async fn beginning(
+    client: &Client,
+    id: &str,
+    path: &str,
+    limit_bytes: usize,
+) -> Result<Option<Vec<u8>>, Failure> {
+    let mut answer = match client.api.send(ApiRequest::get(&path_of(id, path))).await {
+        Err(ApiError::Refused(problem)) if problem.kind() == Some(ProblemKind::NotFound) => return Ok(None),
+        answer => answer?,
+    };
+    let failed = |cause| Failure::error(format!("reading {}: {cause}", safe(path)));
+    let mut bytes = Vec::new();
+    while bytes.len() <= limit_bytes
+        && let Some(piece) = answer.chunk().await.map_err(failed)?
+    {
+        bytes.extend(piece);
+    }
+    Ok(Some(bytes))
+}
+
 /// Reads a file whose content is in the result itself.
 pub(crate) async fn small_file(client: &Client, id: &str, name: &str) -> Result<Vec<u8>, Failure> {
     let bytes =

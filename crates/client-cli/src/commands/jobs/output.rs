@@ -2,6 +2,7 @@
 
 mod folder;
 mod plain;
+mod shared_file;
 mod table;
 mod values;
 

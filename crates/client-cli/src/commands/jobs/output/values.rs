@@ -5,13 +5,13 @@ use std::io::{BufReader, BufWriter, Seek as _};
 use std::path::Path;
 
 use api_types::{
-    DiscardedFiles, Item, MissingValues, ProblemKind, ResultFile, ResultTable, VALUES_FILE_BYTES,
-    ValueSource, Values, ValuesOfRow,
+    DiscardedFiles, Item, MissingValues, ResultFile, ResultTable, VALUES_FILE_BYTES, ValueSource, Values,
+    ValuesOfRow,
 };
-use http_service::{ApiError, ApiRequest};
 use protocol::WarningCode;
 use protocol::stored_file::TOP_FOLDER;
 
+use super::shared_file::SharedFiles;
 use crate::requests::client::Client;
 use crate::results::download;
 use crate::terminal::exit::Failure;
@@ -35,18 +35,7 @@ async fn read_file(client: &Client, item: &Item, path: &str) -> Result<Option<Ve
     if item.files_in.is_none() && !files.iter().any(may_hold) {
         return Ok(None);
     }
-    let mut answer = match client.api.send(ApiRequest::get(&download::path_of(&item.job.id, path))).await {
-        Err(ApiError::Refused(problem)) if problem.kind() == Some(ProblemKind::NotFound) => return Ok(None),
-        answer => answer?,
-    };
-    let failed = |cause| Failure::error(format!("reading {}: {cause}", output::safe(path)));
-    let mut bytes = Vec::new();
-    while bytes.len() <= VALUES_FILE_BYTES
-        && let Some(piece) = answer.chunk().await.map_err(failed)?
-    {
-        bytes.extend(piece);
-    }
-    Ok(Some(bytes))
+    download::beginning(client, &item.job.id, path, VALUES_FILE_BYTES).await
 }
 
 /// Rows that lack the cells of their values.
@@ -57,6 +46,7 @@ pub(super) struct PendingRows {
     has_values: bool,
     missing: MissingValues,
     discarded: DiscardedFiles,
+    shared: SharedFiles,
 }
 
 fn file_error(cause: impl std::fmt::Display) -> Failure {
@@ -73,6 +63,7 @@ impl PendingRows {
             has_values: false,
             missing: MissingValues::default(),
             discarded: DiscardedFiles::default(),
+            shared: SharedFiles::default(),
         })
     }
 
@@ -86,13 +77,16 @@ impl PendingRows {
         let is_final = job.after.iter().any(|parent| Some(&parent.job) == job.batch.as_ref());
         if job.has_succeeded() && !is_final {
             let of_row = ValuesOfRow {
-                step: job.labels.get("step").map_or("", String::as_str),
+                step: job.step().map_or("", String::as_str),
                 has_members: !values.members.is_empty(),
                 problem: values.problem.as_deref(),
             };
             self.missing.add(&of_row, &self.source, || format!("job {}", item.name()));
         }
         self.discarded.add(item);
+        if !values.members.is_empty() {
+            self.shared.add(item, &self.source);
+        }
         serde_json::to_writer(&mut self.file, &(row, values)).map_err(file_error)
     }
 
@@ -107,6 +101,9 @@ impl PendingRows {
         }
         if let Some(warning) = DiscardedFiles::warning(&self.discarded.names()) {
             warnings::print(&[warning.into()]);
+        }
+        if let Some(text) = self.shared.text() {
+            warnings::warn(WarningCode::SameOutput, output::safe(&text));
         }
         let warning = match (self.missing.text(), self.source) {
             (Some(text), _) => text,

@@ -1,9 +1,10 @@
 //! Warns before a retry if an input was edited here: the new job gets the content that the old one had.
 
+use std::collections::VecDeque;
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use api_types::{InputFile, JobFields};
+use api_types::{InputFile, Job, JobFields};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use file_store::archive::{self, EntryKind};
@@ -13,12 +14,17 @@ use protocol::{FileSum, JobState, WarningCode};
 use serde_json::{Map, Value};
 
 use crate::requests::client::Client;
+use crate::results::download;
 use crate::selection::Selection;
-use crate::terminal::output::quoted;
+use crate::terminal::output::{quoted, safe};
 use crate::terminal::warnings;
 
 /// Of so many named jobs the inputs are compared. Of a batch or a filter it is the newest job.
 const COMPARED_JOBS: usize = 10;
+/// For a job with `--input .`: the most entries that are searched, the most newer files that are compared, and their largest size.
+const SEARCHED_ENTRIES: usize = 5_000;
+const COMPARED_FILES: usize = 20;
+const COMPARED_BYTES: usize = 1 << 20;
 
 /// Errors are left to the retry itself.
 pub(super) async fn warn(client: &Client, jobs: &Selection, changes: &Map<String, Value>) {
@@ -40,20 +46,65 @@ pub(super) async fn warn(client: &Client, jobs: &Selection, changes: &Map<String
         let Ok(submitted) = job.submitted_at.parse::<jiff::Timestamp>() else { return };
         fields.files.retain(|name, _| !new.iter().any(|input| is_within(name, input)));
         if let Some(name) = first_edited(Path::new(""), &fields, submitted.as_nanosecond()) {
-            let text = format!(
-                "{name} was edited here, but the retry gets it as it was; --input {} sends it again",
-                quoted(name)
-            );
-            return warnings::warn(WarningCode::OldInput, text);
+            return warn_of(name, name);
+        }
+        if fields.files.contains_key(TOP_FOLDER) {
+            for name in newer_files(submitted.as_nanosecond()) {
+                if !new.iter().any(|input| is_within(&name, input)) && differs(client, &job, &name).await {
+                    return warn_of(&name, TOP_FOLDER);
+                }
+            }
         }
     }
 }
 
+fn warn_of(edited: &str, input: &str) {
+    let text = format!(
+        "{edited} was edited here, but the retry gets it as it was; --input {} sends it again",
+        quoted(input)
+    );
+    warnings::warn(WarningCode::OldInput, safe(&text));
+}
+
+fn is_newer(path: &Path, submitted_ns: i128) -> bool {
+    fs::metadata(path).is_ok_and(|found| i128::from(metadata::of(&found).mtime_ns) > submitted_ns)
+}
+
+/// The small files in and below the current folder that were written since the submission, those at the top first.
+fn newer_files(submitted_ns: i128) -> Vec<String> {
+    let mut names = Vec::new();
+    let mut open = VecDeque::from([PathBuf::from(".")]);
+    let mut left = SEARCHED_ENTRIES;
+    while let Some(path) = open.pop_front().filter(|_| names.len() < COMPARED_FILES) {
+        let Ok(found) = fs::symlink_metadata(&path) else { continue };
+        if found.is_dir() {
+            for entry in fs::read_dir(&path).into_iter().flatten().flatten().take(left) {
+                left -= 1;
+                if !entry.file_name().as_encoded_bytes().starts_with(b".") {
+                    open.push_back(entry.path());
+                }
+            }
+        } else if found.is_file() && found.len() <= COMPARED_BYTES as u64 && is_newer(&path, submitted_ns) {
+            names.extend(path.to_str().and_then(|name| name.strip_prefix("./")).map(String::from));
+        }
+    }
+    names
+}
+
+/// Whether the job got this file with other content. Results and logs that came here later are not among its inputs.
+async fn differs(client: &Client, job: &Job, name: &str) -> bool {
+    // The node would answer with a result of this name.
+    let results = job.result.as_ref().and_then(|result| result.files.as_deref()).unwrap_or_default();
+    if results.iter().any(|result| is_within(name, &result.name)) {
+        return false;
+    }
+    let sent = download::beginning(client, &job.id, name, COMPARED_BYTES).await;
+    sent.is_ok_and(|sent| sent.is_some_and(|sent| fs::read(name).is_ok_and(|local| local != sent)))
+}
+
 /// The first input that has changed in `here` since the submission. The top folder is left out, because results and logs change it too.
 fn first_edited<'a>(here: &Path, job: &'a JobFields, submitted_ns: i128) -> Option<&'a str> {
-    let is_newer = |path: &Path| {
-        fs::metadata(path).is_ok_and(|found| i128::from(metadata::of(&found).mtime_ns) > submitted_ns)
-    };
+    let is_newer = |path: &Path| is_newer(path, submitted_ns);
     for (name, input) in job.files.iter().filter(|(name, _)| *name != TOP_FOLDER) {
         let path = here.join(name);
         let is_edited = match input {
