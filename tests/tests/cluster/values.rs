@@ -124,3 +124,15 @@ async fn missing_values_and_deleted_files_are_named_in_every_view() {
         assert_eq!(table(&shell, "")["omissions"], json!([omission]));
     }
 }
+
+#[tokio::test]
+async fn a_model_that_is_saved_among_the_inputs_is_named() {
+    let shell = Shell::beside(Plan::of(1)).await;
+    // The times of files come from a coarse clock.
+    shell.write("work", ": > .now; until [ out/model.pt -nt .now ]; do : > out/model.pt; done; echo '{}'");
+    let script = "mkdir -p project/out; cd project; touch -d tomorrow out/ahead; touch out/old
+        u submit sh --script ../work --grid i=1..2 --input . --name fit >&2
+        u output --batch fit --csv --values --follow 2>&1 > /dev/null";
+    let said = shell.printed(script);
+    assert!(said.contains("deleted with out/model.pt; --output out/model.pt keeps it"), "{said}");
+}

@@ -1,9 +1,11 @@
 //! Finds what the `outputs` of a job name in its folder: files, folders and patterns. No link is followed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use file_store::archive::{Entry, EntryKind};
 use file_store::{Tree, search};
@@ -15,6 +17,8 @@ use crate::output::reads::Reader;
 pub(crate) const SPECIAL: [char; 5] = ['*', '?', '[', '{', '\\'];
 /// Most files named in a result as left behind, and in an error as being there.
 const MAX_NAMED: usize = 10;
+/// Most entries of the inputs among which written files are searched.
+const SEARCHED_ENTRIES: usize = 1_000;
 
 /// The files, folders and links that the names stand for, sorted, and none below another one. Also the error of the first name that stands
 /// for nothing.
@@ -122,11 +126,39 @@ fn visible(folder: &Tree, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
         .flatten()
         .flatten()
         .filter_map(|entry| entry.file_name().into_string().ok());
-    let is_own = |name: &String| name.starts_with('.') || name == "__pycache__" || name.contains('\n');
     let mut names: Vec<String> =
-        names.filter(|name| !is_own(name) && is_wanted(name)).take(MAX_NAMED).collect();
+        names.filter(|name| !is_hidden(name) && is_wanted(name)).take(MAX_NAMED).collect();
     names.sort();
     names
+}
+
+fn is_hidden(name: &str) -> bool {
+    name.starts_with('.') || name == "__pycache__" || name.contains('\n')
+}
+
+/// Adds to `names` the files among the `given` inputs that the program has written since their preparation, such as `out/model.pt`.
+pub(crate) fn add_written(names: &mut Vec<String>, folder: &Tree, given: &[String], prepared: SystemTime) {
+    let mut open: VecDeque<String> = given.iter().take(SEARCHED_ENTRIES).cloned().collect();
+    let mut left = SEARCHED_ENTRIES - open.len();
+    while let Some(name) = open.pop_front().filter(|_| names.len() < MAX_NAMED) {
+        let last = name.rsplit('/').next().unwrap_or_default();
+        if is_hidden(last) || protocol::warning::is_cache(last) {
+            continue;
+        }
+        let Ok(found) = fs::symlink_metadata(folder.top().join(&name)) else { continue };
+        if found.is_dir() {
+            for entry in folder.read_dir(Path::new(&name)).into_iter().flatten().flatten().take(left) {
+                left -= 1;
+                open.extend(entry.file_name().to_str().map(|child| format!("{name}/{child}")));
+            }
+            continue;
+        }
+        // An input has the modification time of its sender, which may lie ahead.
+        let changed = UNIX_EPOCH + Duration::new(found.ctime().max(0) as u64, found.ctime_nsec() as u32);
+        if changed > prepared && found.modified().is_ok_and(|time| time > prepared) {
+            names.push(name);
+        }
+    }
 }
 
 /// Returns names of files that a program created in its folder and that are removed with the folder.

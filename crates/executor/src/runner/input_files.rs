@@ -103,6 +103,7 @@ pub(super) async fn prepare(
         Ok(fs::read_dir(&work)?.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect())
     };
     files.given = CancelFlag::run(list).await.map_err(failed)?;
+    files.prepared = Some(std::time::SystemTime::now());
     inputs.prepared = Some(folder.0.clone());
     Ok(folder)
 }

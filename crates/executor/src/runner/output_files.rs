@@ -53,6 +53,9 @@ pub(crate) struct ExpectedFiles {
     pub(crate) names: Vec<String>,
     /// Names of the files that came with the job.
     pub(crate) given: Vec<String>,
+    /// When its inputs were complete, if they needed a preparation. A handover does not keep this.
+    #[serde(skip)]
+    pub(crate) prepared: Option<std::time::SystemTime>,
     /// A handover does not keep them.
     #[serde(skip)]
     pub(crate) matched_inputs: MatchedInputs,
@@ -105,6 +108,7 @@ impl ExpectedFiles {
         Self {
             names: spec.extensions.outputs.clone(),
             given: spec.extensions.files.keys().cloned().collect(),
+            prepared: None,
             matched_inputs: MatchedInputs::default(),
             // The runner of a chunk collects the results of its items in the job's own folder, wherever they run.
             workdir: workdir.filter(|_| kind != PayloadKind::Chunk),
@@ -130,7 +134,7 @@ impl ExpectedFiles {
         running: &RunningAttempt,
         capture: &OutputCapture,
     ) -> Outcome {
-        let Self { mut names, given, matched_inputs, workdir, store, is_chunk, .. } = self;
+        let Self { mut names, given, prepared, matched_inputs, workdir, store, is_chunk, .. } = self;
         let (is_own, has_succeeded) = (workdir.is_none(), outcome.end == AttemptEnd::Success);
         let has_left_files = is_own && !is_clean;
         if is_own && is_clean {
@@ -150,9 +154,14 @@ impl ExpectedFiles {
         let has_no_result = names.is_empty() && outcome.output.is_empty();
         let reads = if is_own { None } else { Some(&watched.reads) };
         let reader = reads.map(Reads::begin).unwrap_or_default();
+        // A job that names outputs has said which of its files matter.
+        let prepared = prepared.filter(|_| is_own && has_succeeded && names.is_empty() && !is_chunk);
         let look = move |_: &CancelFlag| {
             names.retain(|name| name != LARGE_RESULT || own.entry(name.into()).is_ok());
-            let collected = collect(&own, &names, is_own.then_some(&given), can_store, is_chunk, &reader);
+            let mut collected = collect(&own, &names, is_own.then_some(&given), can_store, is_chunk, &reader);
+            if let Some(prepared) = prepared {
+                output_names::add_written(&mut collected.left_behind, &own, &given, prepared);
+            }
             Ok(Collected { passed_on: matched_inputs.unchanged(&own), ..collected })
         };
         let no_room = Notify::new();
