@@ -66,7 +66,7 @@ async fn run(client: NodeClient, group: JobId, wall_ms: u64) -> Option<Duration>
     })
 }
 
-/// Returns false if the cluster does not take the results at the moment.
+/// Returns false if the cluster does not take the results at the moment, or a job must wait.
 async fn resolve_group(client: &NodeClient, group: JobId, wall_ms: u64) -> io::Result<bool> {
     let (mut listings, mut last) = (Listings::default(), None);
     loop {
@@ -92,6 +92,9 @@ async fn resolve_group(client: &NodeClient, group: JobId, wall_ms: u64) -> io::R
         let collect =
             move |cancel: &CancelFlag| Ok((collect::all(&mut sources, &jobs, cancel)?, sources.listings));
         let ((mut resolved, manifest), listed) = CancelFlag::run(collect).await?;
+        if resolved.is_empty() {
+            return Ok(false);
+        }
         // The jobs of the items come next, and need the same results.
         let expands = resolved.iter().any(|job| matches!(job.resolution, Resolution::Items(_)));
         listings = if expands { listed } else { Listings::default() };

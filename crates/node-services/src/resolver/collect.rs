@@ -48,7 +48,7 @@ struct Collector<'a> {
     entries: usize,
 }
 
-/// Resolves the first of these jobs, as many as fit into memory. Also returns their manifest, if any gets files.
+/// Resolves the first of these jobs, as many as fit into memory, except those that must wait. Also returns their manifest, if any gets files.
 pub(super) fn all(
     sources: &mut Sources,
     jobs: &[JobId],
@@ -66,7 +66,12 @@ pub(super) fn all(
     for &id in jobs {
         cancel.check()?;
         let job = collector.sources.job(id).map_err(io::Error::other)?;
-        let resolution = match collector.resolve(&job.spec) {
+        let resolution = match collector.sources.is_reopened(&job.spec) {
+            Ok(true) => continue,
+            Ok(false) => collector.resolve(&job.spec),
+            Err(error) => Err(error),
+        };
+        let resolution = match resolution {
             Ok(resolution) => resolution,
             Err(ResolveError::Permanent(why)) => Resolution::Failed(why),
             Err(ResolveError::Transient(error)) => return Err(error),

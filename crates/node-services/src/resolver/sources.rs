@@ -8,7 +8,7 @@ use file_store::listing::{Listing, ResolveError};
 use file_store::{FileStore, PlaceError};
 use http_service::Problem;
 use node::NodeView;
-use protocol::{Job, JobId, JobState, StoredFile};
+use protocol::{Job, JobId, JobSpec, JobState, StoredFile};
 use tokio::runtime::Handle;
 
 use crate::NodeClient;
@@ -70,6 +70,30 @@ impl Sources {
     pub(super) fn job(&self, id: JobId) -> Result<Arc<Job>, ResolveError> {
         let job = self.runtime.block_on(self.client.job(&self.view, id)).map_err(transient)?;
         job.ok_or_else(|| ResolveError::Permanent("it was deleted, and its results with it".into()))
+    }
+
+    /// Whether a job must wait for a batch that had succeeded, and of which a job runs again now. A part of the files would give a
+    /// wrong result that looks right.
+    pub(super) fn is_reopened(&self, job: &JobSpec) -> Result<bool, ResolveError> {
+        let mut is_open = false;
+        for parent in job.extensions.source_parents() {
+            let Some(record) = self.view.ledger.batch(parent.job) else { continue };
+            if parent.ended != Some(JobState::Succeeded) {
+                continue;
+            }
+            let is_final = job.extensions.batch == Some(record.id);
+            match if is_final { record.counts.end() } else { record.end() } {
+                None => is_open = true,
+                Some(end) if parent.on.accepts(end) => {}
+                Some(_) => {
+                    return Err(ResolveError::Permanent(format!(
+                        "inputs from batch {}: one of its jobs ran again, and has not succeeded",
+                        record.id
+                    )));
+                }
+            }
+        }
+        Ok(is_open)
     }
 
     fn list(&self, source: Source) -> Result<Listing, ResolveError> {
