@@ -176,10 +176,10 @@ operations! {
     CancelJob: POST "/api/v1/jobs/{id}/cancel" "Cancel a job"
         [] => 200: Job, or [Ended, Forgotten];
     RetryJob: POST "/api/v1/jobs/{id}/retry" "Run a failed or cancelled job again, as a new job"
-        [WAIT, FORCE] RetryChanges => 201 200: Job, or [Ended, Stopping, Forgotten];
+        [WAIT, FORCE, FOLLOWING] RetryChanges => 201 200: Job, or [Ended, Stopping, Forgotten];
     /// A copy has no `retry_of` and no batch. In the changes for a job of a table or grid, `{NAME}` stands for its cell.
     ResubmitJob: POST "/api/v1/jobs/{id}/resubmit" "Run a failed or cancelled job again, with changes"
-        [WAIT, DEPENDENTS, COPY, FORCE] ChangedFields => 201 200: Job, or [Ended, Stopping, Forgotten];
+        [WAIT, DEPENDENTS, COPY, FORCE, FOLLOWING] ChangedFields => 201 200: Job, or [Ended, Stopping, Forgotten];
     HoldJob: POST "/api/v1/jobs/{id}/hold" "Keep a waiting job from starting"
         [] => 200: Job, or [Ended, Running, Forgotten];
     /// Also succeeds if the job was not held.

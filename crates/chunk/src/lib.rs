@@ -17,7 +17,7 @@ mod round;
 pub use overflow::record_ranges;
 pub use plan::{Item, Plan, Retries};
 pub use record::{ItemEnd, JobEnd, Record};
-pub use retry::keep_unfinished;
+pub use retry::{keep_unfinished, restore_items};
 pub use round::{end_round, with_earlier_results};
 
 /// The level from which all nodes have the runner.

@@ -25,6 +25,18 @@ pub fn keep_unfinished(old: &Job, new: &mut JobSpec) -> Result<(), FieldError> {
             put_interrupted_last(&mut plan, &records);
         }
     }
+    set_plan(new, plan);
+    Ok(())
+}
+
+/// Gives `new`, which repeats a later run of a chunk, all items of its `first` run.
+pub fn restore_items(first: &JobSpec, new: &mut JobSpec) {
+    if let Some(plan) = Plan::parse(&first.payload) {
+        set_plan(new, plan);
+    }
+}
+
+fn set_plan(new: &mut JobSpec, mut plan: Plan) {
     // The job has the variables and labels of a change, which replace those of the items.
     for item in plan.items.iter_mut().chain(&mut plan.shapes) {
         item.env.retain(|name, _| !new.env.contains_key(name));
@@ -36,7 +48,6 @@ pub fn keep_unfinished(old: &Job, new: &mut JobSpec) -> Result<(), FieldError> {
     new.extensions.shares_payload = false;
     // A copy can be made of an open job.
     new.extensions.carried = None;
-    Ok(())
 }
 
 /// An item that exceeds a limit each time would otherwise keep those behind it from ever running.

@@ -120,6 +120,22 @@ fn check_braces(
     is_passed: bool,
     warnings: &mut Vec<Warning>,
 ) -> Result<(), Message> {
+    let Some(text) = unknown_name(job, table, is_passed, &|_| false, warnings) else { return Ok(()) };
+    let first = safe(table.names.first().map_or("", String::as_str));
+    Err(Message::new(text).ending(
+        " To keep braces as they are, send the script as a file",
+        &format!(" To keep braces as they are, use --replace @@ and write @@{first}@@"),
+    ))
+}
+
+/// The message about the first such word in braces. `is_text` tells the words that are known to be meant as text.
+pub(super) fn unknown_name(
+    job: &Map<String, Value>,
+    table: &Table,
+    is_passed: bool,
+    is_text: &dyn Fn(&str) -> bool,
+    warnings: &mut Vec<Warning>,
+) -> Option<String> {
     let names = &table.names;
     let is_python = job.get("class").is_some_and(|class| class == "python");
     for (field, value) in job.iter().filter(|(field, _)| CHECKED_FIELDS.contains(&field.as_str())) {
@@ -140,7 +156,7 @@ fn check_braces(
             {
                 continue;
             }
-            if !is_strict && is_assigned(job, word) {
+            if is_text(word) || (!is_strict && is_assigned(job, word)) {
                 continue;
             }
             // GNU parallel has `{}` and `{1}`; so have find and regular expressions.
@@ -154,15 +170,10 @@ fn check_braces(
                 }
                 None => continue,
             };
-            let message = Message::new(safe(&format!("{{{word}}} is not a column: {advice}")));
-            let first = safe(names.first().map_or("", String::as_str));
-            return Err(message.ending(
-                " To keep braces as they are, send the script as a file",
-                &format!(" To keep braces as they are, use --replace @@ and write @@{first}@@"),
-            ));
+            return Some(safe(&format!("{{{word}}} is not a column: {advice}")));
         }
     }
-    Ok(())
+    None
 }
 
 /// Each text in braces, with all that stands before its opening brace.

@@ -43,7 +43,7 @@ pub use jobs::{Fields, Jobs, json_bytes};
 pub use message::{Message, Warning};
 pub use per_item::{OwnInputs, SentInput};
 pub use placeholders::PlaceholderFlags;
-pub use retry::{FilledChanges, lost_value};
+pub use retry::FilledChanges;
 pub use script::is_shell;
 pub use shell::programs;
 pub use step_script::{StepShell, script_of_step, shell_script_of_step, shell_warning};

@@ -28,11 +28,11 @@ pub(super) fn warning(
 
 /// The warning about a cell that the changed command of a retry would run as code.
 pub(super) fn warning_of_retry(
-    changes: &Map<String, Value>,
+    words: &[&str],
     placeholders: &Placeholders,
     values: &[String],
 ) -> Option<String> {
-    let program = evaluator(&command(changes)?, placeholders, values)?;
+    let program = evaluator(words, placeholders, values)?;
     Some(text("a cell", &program, "{NAME}"))
 }
 

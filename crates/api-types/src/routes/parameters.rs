@@ -20,6 +20,7 @@ parameters! {
     FINAL "final" Flag, "Also run the final job again if it has succeeded"
     COPY "copy" Flag, "Copy a job that has not failed or been cancelled, instead of refusing it"
     FORCE "force" Flag, "Also run the job again if it has succeeded. It becomes the newest run in its batch, and no other job follows"
+    FOLLOWING "following" Text, "With `force`: the ids of jobs that you force next, separated by commas. The warning `stale-dependents` leaves them out"
     STATE "state" Text, "Jobs in one of these states, separated by commas"
     CLASS "class" Text, "Jobs of this class"
     BATCH "batch" Text, "Jobs of the batch with this id"

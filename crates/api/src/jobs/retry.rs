@@ -4,6 +4,7 @@
 //! Changes have routes of their own, because nodes of earlier versions ignore the body of `/retry`.
 
 mod forced;
+mod stale_dependents;
 
 use std::sync::Arc;
 
@@ -65,8 +66,9 @@ pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
             Box::pin(wait_for_late_results(&context, context.view().await?, &[id])).await?.or_refuse()?;
         job = context.job(&view, id).await?.unwrap_or(job);
     }
-    if call.flag("force")? && job.state == JobState::Succeeded {
-        return Box::pin(forced::retry(&context, &job, &options, key, mode)).await;
+    let is_forced = call.flag("force")?;
+    if is_forced && job.state == JobState::Succeeded {
+        return Box::pin(forced::retry(&context, &call, &job, &options, mode)).await;
     }
     let is_retry = JobState::UNSUCCESSFUL.contains(&job.state);
     if !is_retry && !call.flag("copy")? {
@@ -84,6 +86,9 @@ pub(crate) async fn one(context: ApiContext, call: Call, body: Body) -> Reply {
         let parents: Vec<_> = unmet_parents::ids(&job.spec).collect();
         let plan = Box::pin(unmet_parents::plan(&context, &view, &parents)).await?;
         Box::pin(RetryParents::of(&context, &view, &plan, &job, |_| false)).await?.add_to(&mut spec);
+    }
+    if is_forced && is_retry {
+        Box::pin(forced::of_unsuccessful(&context, &job, key.as_deref(), &mut spec)).await?;
     }
     if !is_retry {
         // A copy takes the place of no job.
@@ -160,16 +165,16 @@ impl RetryOptions {
         if changes.is_empty() {
             return Ok(spec);
         }
-        let filled = each::FilledChanges::of(changes.fields(), &job.spec);
+        let mut filled = each::FilledChanges::of(changes.fields(), &job.spec);
         let changed = if filled.fields.is_empty() {
             changes.apply(&spec, wall_ms())
         } else {
-            changes.with_fields(filled.fields).apply(&spec, wall_ms())
+            changes.with_fields(std::mem::take(&mut filled.fields)).apply(&spec, wall_ms())
         };
         let mut changed =
             changed.map_err(|errors| problem::submission(errors).about(Some(job.id)).not_accepted())?;
         changed.extensions.warnings.extend(mixed_results(&spec, &changed));
-        changed.extensions.warnings.extend(filled.warning.or_else(|| each::lost_value(&spec, &changed)));
+        changed.extensions.warnings.extend(filled.warning(&spec, &changed));
         self.caller.check_owner("the new job would belong to", &changed.submitter).map(|()| changed)
     }
 }

@@ -383,6 +383,8 @@ async fn jobs_that_may_write_one_file_at_once_get_a_warning() {
         (json!({}), json!({"workdir": "/other"}), false),
         (json!({}), json!({"outputs": ["b.json"]}), false),
         (json!({"outputs": ["out", "*.json"]}), json!({"outputs": ["out", "*.json"]}), false),
+        (json!({"outputs": ["a.zarr/", "{a,b}.pt"]}), json!({"outputs": ["a.zarr/", "{a,b}.pt"]}), false),
+        (json!({"outputs": ["a-{}.json"]}), json!({"outputs": ["a-{}.json"]}), true),
         (json!({"ref": "first"}), json!({"after": ["#first"]}), false),
         (json!({"nodes": ["a"]}), json!({"nodes": ["b"]}), false),
     ] {
@@ -391,6 +393,9 @@ async fn jobs_that_may_write_one_file_at_once_get_a_warning() {
         let answer = post(&app, "/jobs/batch", batch.clone()).await;
         assert_eq!(codes(&answer).contains(&"same-output"), expected, "{batch}");
     }
+    let row = json!({"class": "sh", "workdir": "/srv", "outputs": ["a.json"], "labels": {"columns": "x,y", "x": "1", "y": "2"}});
+    let answer = post(&app, "/jobs/batch", json!({"common": row, "jobs": [{}, {}]})).await;
+    assert!(answer.to_string().contains("as in a-{x}-{y}.json"), "{answer}");
 }
 
 fn succeed(node: &FakeNode, job: JobId) {
@@ -420,6 +425,20 @@ async fn a_forced_retry_is_made_once_and_names_the_dependents() {
 
     let new_film = force(film, "d").await.json();
     assert_eq!((parents(&node, id(&new_film["id"])), codes(&new_film)), (vec![id(&new_frame["id"])], vec![]));
+}
+
+#[tokio::test]
+async fn a_dependent_that_is_forced_too_gets_no_warning() {
+    let (app, node) = start();
+    let frame = id(&post(&app, "/jobs", json!({"class": "echo"})).await["id"]);
+    succeed(&node, frame);
+    let film = id(&post(&app, "/jobs", json!({"class": "echo", "after": [frame.to_string()]})).await["id"]);
+    post(&app, &format!("/jobs/{film}/cancel"), json!({})).await;
+    let other = id(&post(&app, "/jobs", json!({"class": "echo", "after": [frame.to_string()]})).await["id"]);
+    let new_frame = post(&app, &format!("/jobs/{frame}/retry?force=1&following={other}"), json!({})).await;
+    assert_eq!(codes(&new_frame), [""; 0]);
+    let new_film = post(&app, &format!("/jobs/{film}/retry?force=1"), json!({})).await;
+    assert_eq!(parents(&node, id(&new_film["id"])), [id(&new_frame["id"])]);
 }
 
 #[tokio::test]

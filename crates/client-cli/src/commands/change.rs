@@ -57,7 +57,7 @@ pub(super) struct Change {
     /// The last part of its paths.
     pub(super) route: &'static str,
     /// Follows the route, except for a batch.
-    pub(super) query: &'static str,
+    pub(super) query: String,
     pub(super) body: Option<Value>,
     /// The jobs that get another body.
     pub(super) own_bodies: BTreeMap<JobId, Value>,
@@ -82,7 +82,16 @@ enum Kind {
 impl Change {
     fn new(route: &'static str, states: &'static [JobState], kind: Kind) -> Self {
         let own_bodies = BTreeMap::new();
-        Self { route, query: "", body: None, own_bodies, states, action: route, none: "no job matches", kind }
+        Self {
+            route,
+            query: String::new(),
+            body: None,
+            own_bodies,
+            states,
+            action: route,
+            none: "no job matches",
+            kind,
+        }
     }
 
     pub(super) fn cancel() -> Self {
@@ -95,7 +104,7 @@ impl Change {
 
     pub(super) fn forced_retry() -> Self {
         let states = &[JobState::Succeeded, JobState::Failed, JobState::Cancelled];
-        Self { query: "?force=1", states, ..Self::retry() }
+        Self { states, ..Self::retry() }
     }
 
     pub(super) fn hold() -> Self {

@@ -21,6 +21,7 @@ use crate::commands::change::{Change, ChangeFlags};
 use crate::requests::client::{self, Client};
 use crate::requests::routes::{self, BATCHES, JobOrBatch};
 use crate::results::ends;
+use crate::selection::lookup::batch::QUERY_IDS;
 use crate::selection::{Part, Purpose, Selection};
 use crate::submission::files::read_script;
 use crate::submission::job_options::{ChangeableOptions, JobOptions, pair};
@@ -161,7 +162,7 @@ pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
     let mut change = if force { Change::forced_retry() } else { Change::retry() };
     let mut jobs = jobs.resolve(client, Purpose::Change(change.states)).await?;
     if force {
-        check_forced(client, &jobs).await?;
+        change.query = forced_query(client, &jobs).await?;
     }
     let has_file = changes.script.is_some();
     let mut changes = changes.fields(client, &jobs, false).await?;
@@ -184,7 +185,7 @@ pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
     }
     change.route = "resubmit";
     if no_dependents {
-        change.query = if force { "?force=1&dependents=0" } else { "?dependents=0" };
+        change.query.push_str(if force { "&dependents=0" } else { "?dependents=0" });
     }
     change.body = Some(Value::Object(changes));
     match change.send(client, &jobs).await {
@@ -199,23 +200,26 @@ pub(crate) async fn run(client: &Client, flags: RetryCommand) -> Outcome {
     }
 }
 
-/// Refuses filters and batches, with which one word would replace many results.
-async fn check_forced(client: &Client, jobs: &Selection) -> Result<(), Failure> {
+/// The query for `--force`. Refuses filters, batches and common names, with which one word would replace many results.
+async fn forced_query(client: &Client, jobs: &Selection) -> Result<String, Failure> {
+    let mut ids = Vec::new();
     for part in &jobs.parts {
-        let is_job = match part {
-            Part::Id(id) => matches!(client.job_or_batch(*id).await?, JobOrBatch::Job(_)),
-            Part::Filter(_) => false,
-        };
-        if !is_job {
-            return Err(Failure::usage(
-                "--force takes the ids or numbers of jobs, not a batch or a filter; understudy jobs --batch NAME lists them",
-            ));
+        if let Part::Id(id) = part
+            && matches!(client.job_or_batch(*id).await?, JobOrBatch::Job(_))
+        {
+            ids.push(id.to_string());
         }
+    }
+    if ids.len() < jobs.parts.len() || (jobs.has_named_jobs && ids.len() > 1) {
+        return Err(Failure::usage(
+            "--force takes the ids or numbers of jobs, not a batch, a filter or several jobs by name; understudy jobs lists them",
+        ));
     }
     if client.status().await?.level < protocol::forced::LEVEL {
         return Err(Failure::error("--force works only after all nodes are updated"));
     }
-    Ok(())
+    ids.truncate(QUERY_IDS);
+    Ok(format!("?force=1&following={}", ids.join(",")))
 }
 
 /// Runs `batch retry`.
