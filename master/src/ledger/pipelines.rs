@@ -47,6 +47,21 @@ impl Ledger {
         of_batch.chain([group]).filter(move |id| self.is_resolvable(*id, wall_ms))
     }
 
+    /// The batches whose files a job takes, and that had succeeded, but of which a job has run again since. Each has its present end.
+    #[must_use]
+    pub fn reopened_sources(&self, job: &JobSpec) -> Vec<protocol::Parent> {
+        let mut reopened = Vec::new();
+        for parent in job.extensions.source_parents() {
+            let Some(record) = self.batch(parent.job) else { continue };
+            let is_final = job.extensions.batch == Some(record.id);
+            let ended = if is_final { record.counts.end() } else { record.end() };
+            if parent.ended == Some(JobState::Succeeded) && ended != parent.ended {
+                reopened.push(protocol::Parent { ended, ..*parent });
+            }
+        }
+        reopened
+    }
+
     /// Says why the job of a step cannot become jobs for these items.
     #[must_use]
     pub fn expansion_error(&self, job: &JobSpec, items: &[String]) -> Option<String> {

@@ -75,25 +75,16 @@ impl Sources {
     /// Whether a job must wait for a batch that had succeeded, and of which a job runs again now. A part of the files would give a
     /// wrong result that looks right.
     pub(super) fn is_reopened(&self, job: &JobSpec) -> Result<bool, ResolveError> {
-        let mut is_open = false;
-        for parent in job.extensions.source_parents() {
-            let Some(record) = self.view.ledger.batch(parent.job) else { continue };
-            if parent.ended != Some(JobState::Succeeded) {
-                continue;
-            }
-            let is_final = job.extensions.batch == Some(record.id);
-            match if is_final { record.counts.end() } else { record.end() } {
-                None => is_open = true,
-                Some(end) if parent.on.accepts(end) => {}
-                Some(_) => {
-                    return Err(ResolveError::Permanent(format!(
-                        "inputs from batch {}: one of its jobs ran again, and has not succeeded",
-                        record.id
-                    )));
-                }
+        let reopened = self.view.ledger.reopened_sources(job);
+        for parent in &reopened {
+            if parent.ended.is_some_and(|end| !parent.on.accepts(end)) {
+                return Err(ResolveError::Permanent(format!(
+                    "inputs from batch {}: one of its jobs ran again, and has not succeeded",
+                    parent.job
+                )));
             }
         }
-        Ok(is_open)
+        Ok(reopened.iter().any(|parent| parent.ended.is_none()))
     }
 
     fn list(&self, source: Source) -> Result<Listing, ResolveError> {

@@ -380,7 +380,8 @@ pub(super) fn delayed_text(job: &Job, wall_ms: u64) -> String {
 
 /// Explains for which jobs a blocked job waits.
 pub(super) fn blocked_text(job: &Job, ledger: &Ledger) -> String {
-    let parents = ledger.parents(&job.spec.extensions.after).filter(|parent| parent.ended.is_none());
+    let parents = ledger.parents(&job.spec.extensions.after).chain(ledger.reopened_sources(&job.spec));
+    let parents = parents.filter(|parent| parent.ended.is_none());
     let steps = ledger.awaited_steps(&job.spec).map(|step| format!("the step {}", step.name));
     let parents: Vec<String> =
         parents.map(|parent| format!("{} to {}", parent.job, parent.on.verb())).chain(steps).collect();
