@@ -134,5 +134,5 @@ async fn a_model_that_is_saved_among_the_inputs_is_named() {
         u submit sh --script ../work --grid i=1..2 --input . --name fit >&2
         u output --batch fit --csv --values --follow 2>&1 > /dev/null";
     let said = shell.printed(script);
-    assert!(said.contains("deleted with out/model.pt; --output out/model.pt keeps it"), "{said}");
+    assert!(said.contains("deleted with out/model.pt; --output out/model.pt keeps"), "{said}");
 }

@@ -210,6 +210,7 @@ fn planned_job(run: &Run, index: usize) -> Job {
         retry_of: chunk.retry_of.clone(),
         first_run: chunk.first_run.clone(),
         command: command_of(&spec),
+        workdir: chunk.workdir.clone(),
         submitted_at: chunk.submitted_at.clone(),
         ..Job::default()
     }

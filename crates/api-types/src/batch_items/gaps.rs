@@ -134,7 +134,7 @@ impl DiscardedFiles {
     pub fn warning(names: &[String]) -> Option<Warning> {
         let first = text::quoted(&Self::output_for(names.first()?));
         Some(WarningCode::FilesDiscarded.with(text::safe(&format!(
-            "the jobs have no result files, and their folders were deleted with {}; --output {first} keeps it",
+            "the jobs have no result files, and their folders were deleted with {}; --output {first} keeps such files",
             names.join(", ")
         ))))
     }
@@ -180,7 +180,10 @@ mod tests {
         assert_eq!(names(&[saves, keeps]), [""; 0]);
         let of_grid = json!({"state": "succeeded", "labels": {"columns": "step", "step": "1"}, "result": {"left_behind": ["m-1.pt"]}});
         assert!(
-            DiscardedFiles::warning(&names(&[of_grid])).unwrap().text.ends_with("--output '*.pt' keeps it")
+            DiscardedFiles::warning(&names(&[of_grid]))
+                .unwrap()
+                .text
+                .ends_with("--output '*.pt' keeps such files")
         );
     }
 }

@@ -15,6 +15,8 @@ struct Run {
     file: Place,
     started: jiff::Timestamp,
     finished: jiff::Timestamp,
+    /// The items of a chunk all have its start, but run one after another.
+    job: String,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -25,6 +27,10 @@ struct Place {
 }
 
 impl Run {
+    fn overlaps(&self, next: &Self) -> bool {
+        self.file == next.file && self.job != next.job && next.started < self.finished
+    }
+
     fn of(item: &Item, source: &ValueSource) -> Option<Self> {
         let folder = item.job.workdir.clone()?;
         let attempt = item.job.attempts.last()?;
@@ -32,6 +38,7 @@ impl Run {
             file: Place { node: attempt.node.clone(), folder, name: source.name_of(item)? },
             started: attempt.started_at.parse().ok()?,
             finished: attempt.finished_at.as_ref()?.parse().ok()?,
+            job: item.job.id.clone(),
         })
     }
 }
@@ -46,10 +53,7 @@ impl SharedFiles {
     /// The warning about the first such file.
     pub(super) fn text(mut self) -> Option<String> {
         self.0.sort();
-        let [run, _] = self
-            .0
-            .array_windows()
-            .find(|[one, next]| one.file == next.file && next.started < one.finished)?;
+        let [run, _] = self.0.array_windows().find(|[one, next]| one.overlaps(next))?;
         Some(format!(
             "jobs that ran at the same time share {} in {}, so a row may have the values of another job; give each job its own file",
             run.file.name, run.file.folder
@@ -72,7 +76,7 @@ mod tests {
             for (start, end) in [(second_start, 9), (0, 5)] {
                 let [start, end] = [start, end].map(|second| format!("2027-01-01T00:00:0{second}Z"));
                 let job = json!({
-                    "state": "succeeded", "workdir": "/srv", "labels": {"columns": "n", "n": start},
+                    "id": start, "state": "succeeded", "workdir": "/srv", "labels": {"columns": "n", "n": start},
                     "attempts": [{"started_at": start, "finished_at": end}],
                 });
                 shared.add(
