@@ -47,6 +47,10 @@ impl FilledChanges {
         let class = changes.get("class").and_then(Value::as_str).unwrap_or(&old.class);
         let mut typed = changes.clone();
         typed.retain(|name, _| !LITERAL_FIELDS.contains(&name.as_str()));
+        // The folder of `--here` was not typed.
+        if typed.get(protocol::workdir_id::FIELD).is_some_and(Value::is_string) {
+            typed.remove("workdir");
+        }
         typed.insert("class".into(), class.into());
         if let Some(row) = cells_of(&labels) {
             let (names, cells) = row.into_iter().unzip();
@@ -267,6 +271,7 @@ mod tests {
             ),
             (json!({"outputs": ["{file}.pt"]}), json!({"outputs": [r"a\[1]; b.pt"]})),
             (json!({"env": {"N": "{n}"}, "labels": {"n": "8"}}), json!({"env": {"N": "8"}})),
+            (json!({"workdir": "/a{n}", "workdir_id": "1"}), json!({})),
             (json!({"files": {"f": "{n}"}, "args": ["{print $1}", "{}"]}), json!({})),
         ] {
             assert_eq!(filled(&of_row("fit"), &changes), (expected, String::new()));
