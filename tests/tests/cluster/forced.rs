@@ -61,7 +61,7 @@ async fn an_edit_below_the_sent_folder_is_named() {
 async fn a_chunk_runs_its_items_again() {
     let shell = Shell::beside(Plan::of(1)).await;
     shell.printed(
-        "seq 4 | u submit --each - --chunk 2 --env T=pink --name shot sh 'test $T{} != pink4 && echo $T-{}' > chunks
+        "seq 4 | u submit --each - --chunk 2 --env T=pink --name shot sh 'test $T-{} != pink-4 && echo $T-{}' > chunks
         u wait --batch shot || true; u retry $(tail -1 chunks) --env T=red > newest; u wait --batch shot",
     );
     shell.fails("u retry --force $(tail -1 chunks)", 1, "its newest run is");
