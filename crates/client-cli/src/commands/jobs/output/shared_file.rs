@@ -19,9 +19,9 @@ struct Run {
     job: String,
 }
 
+/// A path counts as the same on all nodes, as with `--here`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Place {
-    node: String,
     folder: String,
     name: String,
 }
@@ -35,7 +35,7 @@ impl Run {
         let folder = item.job.workdir.clone()?;
         let attempt = item.job.attempts.last()?;
         Some(Self {
-            file: Place { node: attempt.node.clone(), folder, name: source.name_of(item)? },
+            file: Place { folder, name: source.name_of(item)? },
             started: attempt.started_at.parse().ok()?,
             finished: attempt.finished_at.as_ref()?.parse().ok()?,
             job: item.job.id.clone(),
