@@ -272,7 +272,7 @@ mod tests {
             (json!({"outputs": ["{file}.pt"]}), json!({"outputs": [r"a\[1]; b.pt"]})),
             (json!({"env": {"N": "{n}"}, "labels": {"n": "8"}}), json!({"env": {"N": "8"}})),
             (json!({"workdir": "/a{n}", "workdir_id": "1"}), json!({})),
-            (json!({"files": {"f": "{n}"}, "args": ["{print $1}", "{}"]}), json!({})),
+            (json!({"files": {"f": "{n}"}, "args": ["{print $1}", "a{}"]}), json!({})),
         ] {
             assert_eq!(filled(&of_row("fit"), &changes), (expected, String::new()));
         }
@@ -323,6 +323,7 @@ mod tests {
             );
         }
         assert!(filled(&of_row("fit"), &json!({"args": ["{fil}"]})).1.contains("did you mean {file}?"));
+        assert!(filled(&of_row("fit"), &json!({"args": ["{}"]})).1.starts_with("{} is not a column"));
         assert_eq!(filled(&job(&json!({"class": "sh"})), &json!({"args": ["{}"]})).1, "");
     }
 

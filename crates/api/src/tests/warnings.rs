@@ -383,7 +383,7 @@ async fn jobs_that_may_write_one_file_at_once_get_a_warning() {
         (json!({}), json!({"workdir": "/other"}), false),
         (json!({}), json!({"outputs": ["b.json"]}), false),
         (json!({"outputs": ["out", "*.json"]}), json!({"outputs": ["out", "*.json"]}), false),
-        (json!({"outputs": ["a.zarr/", "{a,b}.pt"]}), json!({"outputs": ["a.zarr/", "{a,b}.pt"]}), false),
+        (json!({"outputs": ["{a,b}.pt"]}), json!({"outputs": ["{a,b}.pt"]}), false),
         (json!({"outputs": ["a-{}.json"]}), json!({"outputs": ["a-{}.json"]}), true),
         (json!({"ref": "first"}), json!({"after": ["#first"]}), false),
         (json!({"nodes": ["a"]}), json!({"nodes": ["b"]}), false),

@@ -184,7 +184,6 @@ fn is_one_file(job: &JobSpec, name: &str) -> bool {
     // Outside of steps, braces are a pattern only with a comma.
     let has_braces = name.contains('{') && (name.contains(',') || job.extensions.step.is_some());
     extension.starts_with(char::is_alphabetic)
-        && !name.ends_with('/')
         && !name.contains(['*', '?', '['])
         && !has_braces
         && !inputs.any(|input| input.kind == FileKind::Archive && input.name == name)
