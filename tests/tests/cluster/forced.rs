@@ -31,16 +31,17 @@ async fn a_waiting_reader_gets_all_frames_or_fails() {
     // The second reader is behind the first, and shows that the leader has had its turn.
     let remake = |old: &str, script: &str| {
         format!(
-            "u submit --hold --input-from shot sh 'cat *.png | xargs' > film
+            "gate=$(u submit sh 'until [ -e '$PWD/open' ]; do sleep 0.1; done; rm '$PWD/open)
+            u submit --after $gate --input-from shot sh 'cat *.png | xargs' > film
             new=$(u retry --force {old} --payload 'until [ -e '$PWD/go' ]; do sleep 0.1; done; {script}')
-            u release $(cat film) >&2; u wait $(u submit --input-from $(head -1 frames) -- true) >&2
+            touch open; u wait $(u submit --after $gate --input-from $(head -1 frames) -- true) >&2
             touch go; u wait $new >&2 || true; rm go; echo $new > frame"
         )
     };
     shell.printed(&remake("$(tail -1 frames)", "echo wood > 2.png"));
     assert_eq!(shell.printed("u output --follow $(cat film)"), "pink wood\n");
     shell.printed(&remake("$(cat frame)", "false"));
-    shell.fails("u output --follow $(cat film)", 3, "one of its jobs ran again, and has not succeeded");
+    shell.fails("u output --follow $(cat film); u wait $(cat film)", 3, "ran again, and has not succeeded");
 }
 
 #[tokio::test]
