@@ -194,10 +194,7 @@ impl ExpectedFiles {
             // What a failed chunk leaves is its runner's. Its items have their own lists.
             _ if !has_succeeded && is_chunk => outcome,
             _ if !has_succeeded => outcome.with_left_behind(&left_behind),
-            Some(error) => {
-                let outcome = outcome.with_left_behind(&left_behind);
-                Outcome { end: AttemptEnd::Failure(FailureReason::Exit), error: Some(error), ..outcome }
-            }
+            Some(error) => failed_with(outcome.with_left_behind(&left_behind), error),
             None => {
                 outcome.warnings.extend(input_as_result(&passed_on));
                 if has_no_result {
@@ -207,6 +204,11 @@ impl ExpectedFiles {
             }
         }
     }
+}
+
+/// Turns a success into a failure, because of its output files.
+fn failed_with(outcome: Outcome, error: String) -> Outcome {
+    Outcome { end: AttemptEnd::Failure(FailureReason::Exit), error: Some(error), ..outcome }
 }
 
 /// Reads the small outputs, and lists the others. `given` is `None` for a folder that is not removed.
