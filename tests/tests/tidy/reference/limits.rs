@@ -100,6 +100,8 @@ const SECTIONS: &[(&str, &[Limit])] = &[
         Limit("JSON object with the values of a job", "crates/api-types/src/batch_items/values.rs", "VALUES_BYTES", "Its cells stay empty"),
         Limit("Different values in a CSV table, and arguments of Python calls", "crates/api-types/src/result_table.rs", "VALUE_COLUMNS", "More values are refused, and more arguments left out"),
         Limit("Succeeded items in which `wait` and the page of a batch look for deleted files", "crates/api/src/batches/summary.rs", "SAMPLED_ITEMS", "`output --values` looks in all"),
+        Limit("Entries of a job's inputs in which its node looks for deleted files", "crates/executor/src/output/output_names.rs", "SEARCHED_ENTRIES", "The others are not named"),
+        Limit("Newer files that a retry compares with those of `--input .`", "crates/client-cli/src/commands/jobs/retry/edited_inputs.rs", "COMPARED_FILES", "Other edits get no warning"),
         Limit("Columns of values on the page of a batch", "crates/api-types/src/batch_items/table.rs", "TABLE_COLUMNS", "The CSV has all"),
         Limit("Items that this page sorts", "crates/api-types/src/batch_items/table.rs", "TABLE_ITEMS", "Later jobs and chunks are left out"),
         Limit("Size of their cells", API, "TABLE_SCANS_BYTES", "Later jobs and chunks are left out"),
