@@ -25,7 +25,10 @@ impl Job {
     /// The name of its step in a pipeline. A table or grid may have a column `step` too.
     #[must_use]
     pub fn step(&self) -> Option<&String> {
-        self.labels.get("step").filter(|_| !self.labels.contains_key(COLUMNS_LABEL))
+        if self.labels.contains_key(COLUMNS_LABEL) {
+            return None;
+        }
+        self.labels.get("step")
     }
 
     /// Its line or file, or its row as `rate=0.1 seed=7`.

@@ -140,7 +140,9 @@ fn is_hidden(name: &str) -> bool {
 pub(crate) fn add_written(names: &mut Vec<String>, folder: &Tree, given: &[String], prepared: SystemTime) {
     let mut open: VecDeque<String> = given.iter().take(SEARCHED_ENTRIES).cloned().collect();
     let mut left = SEARCHED_ENTRIES - open.len();
-    while let Some(name) = open.pop_front().filter(|_| names.len() < MAX_NAMED) {
+    while names.len() < MAX_NAMED
+        && let Some(name) = open.pop_front()
+    {
         let last = name.rsplit('/').next().unwrap_or_default();
         if is_hidden(last) || protocol::warning::is_cache(last) {
             continue;

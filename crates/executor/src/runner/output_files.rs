@@ -155,11 +155,11 @@ impl ExpectedFiles {
         let reads = if is_own { None } else { Some(&watched.reads) };
         let reader = reads.map(Reads::begin).unwrap_or_default();
         // A job that names outputs has said which of its files matter.
-        let prepared = prepared.filter(|_| is_own && has_succeeded && names.is_empty() && !is_chunk);
+        let searches_inputs = is_own && has_succeeded && names.is_empty() && !is_chunk;
         let look = move |_: &CancelFlag| {
             names.retain(|name| name != LARGE_RESULT || own.entry(name.into()).is_ok());
             let mut collected = collect(&own, &names, is_own.then_some(&given), can_store, is_chunk, &reader);
-            if let Some(prepared) = prepared {
+            if searches_inputs && let Some(prepared) = prepared {
                 output_names::add_written(&mut collected.left_behind, &own, &given, prepared);
             }
             Ok(Collected { passed_on: matched_inputs.unchanged(&own), ..collected })

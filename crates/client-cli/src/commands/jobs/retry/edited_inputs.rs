@@ -75,7 +75,9 @@ fn newer_files(submitted_ns: i128) -> Vec<String> {
     let mut names = Vec::new();
     let mut open = VecDeque::from([PathBuf::from(".")]);
     let mut left = SEARCHED_ENTRIES;
-    while let Some(path) = open.pop_front().filter(|_| names.len() < COMPARED_FILES) {
+    while names.len() < COMPARED_FILES
+        && let Some(path) = open.pop_front()
+    {
         let Ok(found) = fs::symlink_metadata(&path) else { continue };
         if found.is_dir() {
             for entry in fs::read_dir(&path).into_iter().flatten().flatten().take(left) {
