@@ -1,52 +1,25 @@
-//! Alerts tell the admin when a problem of the cluster begins and ends. This file has their routes.
-//!
-//! ```text
-//!   Status::problems ─▶ Tracker ─ begun, ended ─▶ Record ─ pending ─▶ Outbox ─▶ Receiver ═▶ chat, mail
-//!                                                   └─▶ log, for the next leader
-//! ```
+//! The routes of alerts, and what the package `alerts` learns from this one.
 
-mod config;
-mod mail;
-mod majority;
-mod message;
-mod outbox;
-mod receiver;
-mod record;
-mod store;
-#[cfg(test)]
-mod tests;
-mod tracker;
-mod watcher;
-
-use std::time::Duration;
-
-use api_types::{AlertFields, AlertReceiver, Alerts};
+use alerts::admin;
+use api_types::{AlertFields, Status};
 use axum::body::Body;
-use futures_util::future::join_all;
+use futures_util::future::BoxFuture;
 use http_service::{Problem, ProblemKind};
-use master::Ledger;
-use node_services::admission::secrets::confirmed_ledger;
-use protocol::secret::{ALERT_RECORD, ALERTS, ALERTS_LEVEL};
+use node::NodeView;
+use node_services::NodeClient;
+use protocol::{Member, NodeId};
 
-use self::config::Config;
-use self::message::{Message, Origin};
-use self::record::Record;
-pub(crate) use self::watcher::watch;
-use crate::cluster::nodes;
+use crate::cluster::{contacts, nodes, status};
 use crate::context::ApiContext;
 use crate::http::call::Call;
 use crate::http::response::{self, Reply};
 use crate::http::{body, peers};
 use crate::limits::{CONFIRM_PATIENCE, SMALL_BODY_BYTES};
-
-/// A test must end before the node that has forwarded it gives up.
-const TEST_TIMEOUT: Duration = Duration::from_secs(8);
+use crate::schedules::outcomes;
 
 /// `GET /alerts`.
 pub(crate) async fn get(context: ApiContext) -> Reply {
-    let ledger = context.newest_view(CONFIRM_PATIENCE).await?.ledger;
-    let config = Config::read(&context, &ledger).await?;
-    shown(&context, &ledger, config).await
+    Ok(response::json(&admin::show(&context).await?))
 }
 
 /// `PUT /alerts`.
@@ -56,39 +29,12 @@ pub(crate) async fn set(context: ApiContext, call: Call, body: Body) -> Reply {
     let rule =
         "takes only webhook, the texts smtp, password, from and heartbeat, and the lists mail and ignore";
     let given: AlertFields = serde_json::from_value(given).map_err(|_| Problem::invalid("body", rule))?;
-    let ledger = confirmed_ledger(&context).await?;
-    if ledger.level() < ALERTS_LEVEL {
-        return Err(Problem::invalid("alerts", "work only after all nodes are updated").not_accepted());
-    }
-    let fields = config::merge(store::read(&context, &ledger, ALERTS).await?, given);
-    let config = Config::parse(&fields)?;
-    if config.receivers.is_empty() {
-        return Err(Problem::invalid("alerts", "need a webhook, a mail address or a heartbeat address"));
-    }
-    for receiver in &config.receivers {
-        receiver
-            .check_allowed(&context.node.settings)
-            .map_err(|why| Problem::invalid(receiver.kind(), why))?;
-    }
-    store::write(&context, ALERTS, &fields).await?;
-    shown(&context, &ledger, config).await
+    Ok(response::json(&admin::set(&context, given).await?))
 }
 
 /// `DELETE /alerts`.
 pub(crate) async fn remove(context: ApiContext, call: Call) -> Reply {
-    let ledger = confirmed_ledger(&context).await?;
-    // Removing everything needs no key.
-    let fields = match call.get("only") {
-        Some(part) => config::without(store::read(&context, &ledger, ALERTS).await?, part)?,
-        None => AlertFields::default(),
-    };
-    let config = Config::parse(&fields)?;
-    if config.receivers.is_empty() {
-        store::remove(&context, &ledger, ALERTS).await?;
-    } else {
-        store::write(&context, ALERTS, &fields).await?;
-    }
-    shown(&context, &ledger, config).await
+    Ok(response::json(&admin::remove(&context, call.get("only")).await?))
 }
 
 /// `POST /nodes/{name}/alerts/test`: that node calls each receiver once.
@@ -102,33 +48,35 @@ pub(crate) async fn test(context: ApiContext, call: Call) -> Reply {
         }
         return peers::forward(&context, &member.http, &call).await;
     }
-    let config = Config::read(&context, &view.ledger).await?;
     let Ok(_permit) = context.state.webhook_tests.try_acquire() else {
         return Err(Problem::new(ProblemKind::Full, "other tests are running; try again later"));
     };
-    let settings = &context.node.settings;
-    let message = Message::test(Origin::of(&context, &view));
-    let calls: Vec<_> =
-        config.receivers.iter().map(|receiver| receiver.send(settings, &message, TEST_TIMEOUT)).collect();
-    let mut answer = Alerts::default();
-    for (receiver, result) in config.receivers.iter().zip(join_all(calls).await) {
-        let error = result.err().map(|failure| failure.text);
-        answer.receivers.push(AlertReceiver { error, ..receiver.shown() });
-    }
-    Ok(response::json(&answer))
+    Ok(response::json(&admin::test(&context, &view).await?))
 }
 
-async fn shown(context: &ApiContext, ledger: &Ledger, config: Config) -> Reply {
-    if config.receivers.is_empty() {
-        return Ok(response::json(&Alerts::default()));
+/// Sends alerts until the process ends.
+pub(crate) async fn watch(context: ApiContext) {
+    alerts::Watcher::new(Box::new(context)).await.run().await;
+}
+
+impl alerts::Context for ApiContext {
+    fn client(&self) -> &NodeClient {
+        self
     }
-    let mut record: Record = store::read(context, ledger, ALERT_RECORD).await.unwrap_or_default();
-    record.follow(&config);
-    let mut receivers = Vec::new();
-    for receiver in &config.receivers {
-        let id = receiver.id();
-        let error = record.errors.get(&id).cloned();
-        receivers.push(AlertReceiver { pending: record.pending_for(&id).len(), error, ..receiver.shown() });
+
+    fn status<'a>(&'a self, view: &'a NodeView) -> BoxFuture<'a, Status> {
+        Box::pin(status::read(self, view, None, usize::MAX))
     }
-    Ok(response::json(&Alerts { receivers, ignore: config.ignore, open: record.open }))
+
+    fn is_alive(&self, view: &NodeView, member: NodeId) -> bool {
+        contacts::state(self, view, member).alive
+    }
+
+    fn has_outcome(&self, schedule: &str) -> bool {
+        outcomes::known(self, schedule).result.is_some()
+    }
+
+    fn url_of(&self, member: &Member) -> String {
+        self.state.client.url_of(&member.http)
+    }
 }

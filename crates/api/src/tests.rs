@@ -1,6 +1,7 @@
 //! The complete router with a fake event loop that holds a real ledger.
 
 mod accounts;
+mod alerts;
 mod bad_input;
 mod batches;
 mod cache;
@@ -21,7 +22,7 @@ mod retries;
 mod retry_graphs;
 mod runs;
 mod schedules;
-pub(crate) mod skipped;
+mod skipped;
 mod summary;
 mod updates;
 mod views;

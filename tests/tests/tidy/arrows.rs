@@ -3,8 +3,13 @@
 /// Allowed dependencies between packages. `tests` may use any.
 pub(crate) const ARROWS: &[(&str, &[&str])] = &[
     (
+        "alerts",
+        &["api-types", "http-service", "master", "node", "node-services", "protocol", "system", "text"],
+    ),
+    (
         "api",
         &[
+            "alerts",
             "api-types",
             "calendar",
             "chunk",

@@ -38,7 +38,7 @@ pub(crate) async fn find(context: &ApiContext, ledger: &Ledger, owner: Option<&s
     names.retain(|name| owner.is_none_or(|owner| owner == name.owner));
     let mut warnings = Vec::new();
     if names.contains(&SecretName::of_cluster(ALERTS)) {
-        warnings.push(WarningCode::SecretUnusable.with(of_alerts(context, &all.why)).into());
+        warnings.push(WarningCode::SecretUnusable.with(alerts::cannot_decrypt(context, &all.why)).into());
     }
     names.retain(|name| !name.is_of_cluster());
     if names.is_empty() {
@@ -53,15 +53,6 @@ pub(crate) async fn find(context: &ApiContext, ledger: &Ledger, owner: Option<&s
     );
     warnings.push(WarningCode::SecretUnusable.with(text).into());
     Unusable { names, warnings }
-}
-
-/// Says that this node cannot send alerts.
-pub(crate) fn of_alerts(context: &ApiContext, why: &str) -> String {
-    format!(
-        "the node {} cannot decrypt the addresses for alerts ({why}); add the old key to secrets.key_file on all nodes, \
-         or run `understudy alert remove` and set them again",
-        context.node.settings.name
-    )
 }
 
 async fn of_all(context: &ApiContext, ledger: Ledger) -> Option<UnusableSecrets> {

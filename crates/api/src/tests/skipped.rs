@@ -12,7 +12,7 @@ use crate::cluster::skipped;
 const HOUR_MS: u64 = 60 * 60 * 1_000;
 
 /// Lets the next time of a schedule come.
-pub(crate) fn fire(node: &FakeNode, name: &str) {
+pub(super) fn fire(node: &FakeNode, name: &str) {
     let ledger = node.view().ledger;
     let schedule = ledger.schedule(name).unwrap();
     let after_ms = schedule.settled_ms;

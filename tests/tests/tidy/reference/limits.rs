@@ -135,9 +135,9 @@ const SECTIONS: &[(&str, &[Limit])] = &[
         Limit("Time for which a call is repeated", PROTOCOL, "CALL_AGE_MS", "It is dropped"),
     ]),
     ("Alerts", &[
-        Limit("Mail addresses", "crates/api/src/alerts/mail.rs", "MAIL_ADDRESSES", ""),
-        Limit("Open alerts with one code", "crates/api/src/alerts/tracker.rs", "OPEN_ALERTS", "One more says so, and the others wait"),
-        Limit("Alerts that are not delivered yet", "crates/api/src/alerts/record.rs", "PENDING_ALERTS", "The oldest is dropped"),
+        Limit("Mail addresses", "crates/alerts/src/mail.rs", "MAIL_ADDRESSES", ""),
+        Limit("Open alerts with one code", "crates/alerts/src/tracker.rs", "OPEN_ALERTS", "One more says so, and the others wait"),
+        Limit("Alerts that are not delivered yet", "crates/alerts/src/record.rs", "PENDING_ALERTS", "The oldest is dropped"),
     ]),
     ("People and secrets", &[
         Limit("People", PEOPLE, "PEOPLE", ""),

@@ -8,17 +8,17 @@ use sha2::{Digest as _, Sha256};
 use system::clock::wall_ms;
 use text::{safe, truncated};
 
-use crate::context::ApiContext;
+use crate::Context;
 
 /// The names that the template of a webhook may hold.
-pub(super) const TEMPLATE_NAMES: &[&str] = &["event", "delivery", "id", "text", "log", "url"];
+pub(crate) const TEMPLATE_NAMES: &[&str] = &["event", "delivery", "id", "text", "log", "url"];
 const HEADLINE_BYTES: usize = 150;
 /// Discord takes 2,000 characters, and the summary and the link need some of them.
 const CHAT_BYTES: usize = 1_400;
 
 /// Who sends a message.
 #[derive(Clone, Default)]
-pub(super) struct Origin {
+pub(crate) struct Origin {
     cluster: String,
     node: String,
     /// The address of the web pages.
@@ -26,9 +26,9 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    pub(super) fn of(context: &ApiContext, view: &NodeView) -> Self {
-        let settings = &context.node.settings;
-        let own = view.member(view.node).map(|member| context.state.client.url_of(&member.http));
+    pub(crate) fn of(context: &dyn Context, view: &NodeView) -> Self {
+        let settings = &context.client().node.settings;
+        let own = view.member(view.node).map(|member| context.url_of(member));
         let pages = settings.webhooks.pages.clone().or(own).unwrap_or_default();
         Self {
             cluster: view.cluster.to_string(),
@@ -38,19 +38,19 @@ impl Origin {
     }
 }
 
-pub(super) struct Message {
+pub(crate) struct Message {
     origin: Origin,
     event: &'static str,
     /// Is the same when the message is repeated.
-    pub(super) delivery: String,
+    pub(crate) delivery: String,
     /// One line.
-    pub(super) summary: String,
+    pub(crate) summary: String,
     details: String,
     alerts: Vec<Alert>,
 }
 
 impl Message {
-    pub(super) fn new(origin: Origin, alerts: Vec<Alert>) -> Self {
+    pub(crate) fn new(origin: Origin, alerts: Vec<Alert>) -> Self {
         // Good news must not hide a new problem.
         let first = alerts.iter().find(|alert| alert.ended_at.is_none()).or(alerts.first());
         let mut summary = first.map(headline).unwrap_or_default();
@@ -64,7 +64,7 @@ impl Message {
         Self { origin, event: "alert", delivery, summary, details, alerts }
     }
 
-    pub(super) fn test(origin: Origin) -> Self {
+    pub(crate) fn test(origin: Origin) -> Self {
         Self {
             event: "test",
             delivery: format!("test-{}-{}", wall_ms(), hex::encode(&Sha256::digest(&origin.node)[..4])),
@@ -82,12 +82,12 @@ impl Message {
         format!("{}{page}", self.origin.pages)
     }
 
-    pub(super) fn mail_body(&self) -> String {
+    pub(crate) fn mail_body(&self) -> String {
         let Origin { node, cluster, .. } = &self.origin;
         format!("{}\n\n{}\n\nSent by node {} of cluster {cluster}.\n", self.details, self.url(), safe(node))
     }
 
-    pub(super) fn webhook_body(&self, webhook: &Webhook) -> Vec<u8> {
+    pub(crate) fn webhook_body(&self, webhook: &Webhook) -> Vec<u8> {
         let value = |name: &str| match name {
             "event" => self.event.into(),
             "delivery" => self.delivery.clone(),
@@ -109,7 +109,7 @@ impl Message {
 }
 
 /// How many of the alerts a chat takes in one message.
-pub(super) fn fitting_a_chat(alerts: &[Alert]) -> usize {
+pub(crate) fn fitting_a_chat(alerts: &[Alert]) -> usize {
     let mut bytes = 0;
     for (count, alert) in alerts.iter().enumerate() {
         bytes += paragraph(alert).len();

@@ -4,37 +4,27 @@ use std::time::Duration;
 
 use api_types::{Alert, ClusterProblem, NO_MAJORITY, Status, is_about_schedule};
 use node::NodeView;
+use node_services::limits::APPLY_PATIENCE;
 use protocol::WarningCode::{ScheduleFailed, ScheduleSkipped, ScheduleWaits};
 use protocol::secret::ALERT_RECORD;
 use system::clock::wall_ms;
 
-use super::config::Config;
-use super::majority::MajorityAlert;
-use super::message::Origin;
-use super::outbox::Outbox;
-use super::record::Record;
-use super::store;
-use super::tracker::Tracker;
-use crate::cluster::status;
-use crate::context::ApiContext;
-use crate::limits::APPLY_PATIENCE;
-use crate::schedules::outcomes;
+use crate::Context;
+use crate::config::Config;
+use crate::majority::MajorityAlert;
+use crate::message::Origin;
+use crate::outbox::Outbox;
+use crate::record::Record;
+use crate::store;
+use crate::tracker::Tracker;
 
 /// So many checks are made in `alerts.delay`, unless they would be more than [`LONGEST_INTERVAL`] apart.
 const CHECKS_PER_DELAY: u32 = 12;
 const LONGEST_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Runs until the process ends.
-pub(crate) async fn watch(context: ApiContext) {
-    let mut watcher = Watcher::new(context).await;
-    loop {
-        tokio::time::sleep(watcher.interval()).await;
-        watcher.check().await;
-    }
-}
-
-pub(super) struct Watcher {
-    context: ApiContext,
+/// The task of a node that finds problems and sends their alerts.
+pub struct Watcher {
+    context: Box<dyn Context>,
     delay: Duration,
     /// Followers track the problems too, so that a failover does not restart their delay.
     problems: Tracker,
@@ -50,9 +40,10 @@ struct Leadership {
 }
 
 impl Watcher {
-    pub(super) async fn new(context: ApiContext) -> Self {
-        let delay = Duration::from_millis(context.node.settings.alert_delay_ms);
-        let majority = MajorityAlert::load(&context, delay).await;
+    /// Takes up the alert that this node has left open.
+    pub async fn new(context: Box<dyn Context>) -> Self {
+        let delay = Duration::from_millis(context.client().node.settings.alert_delay_ms);
+        let majority = MajorityAlert::load(&*context, delay).await;
         Self {
             context,
             delay,
@@ -63,23 +54,40 @@ impl Watcher {
         }
     }
 
-    pub(super) fn interval(&self) -> Duration {
+    /// Runs until the process ends.
+    pub async fn run(mut self) {
+        loop {
+            tokio::time::sleep(self.interval()).await;
+            self.check().await;
+        }
+    }
+
+    /// Whether a call to a receiver is under way. Tests wait for that between two checks.
+    pub fn is_sending(&self) -> bool {
+        self.majority.outbox.is_sending()
+            || self.leadership.as_ref().is_some_and(|leader| leader.outbox.is_sending())
+    }
+
+    /// The time between two checks.
+    pub fn interval(&self) -> Duration {
         LONGEST_INTERVAL.min(self.delay / CHECKS_PER_DELAY)
     }
 
-    pub(super) async fn check(&mut self) {
-        let context = &self.context;
-        let is_worker = context.node.handle.routing.forwards();
-        if context.is_stopped() || (is_worker && self.config.receivers.is_empty()) {
+    /// Looks at the cluster once, and starts the calls that are due.
+    pub async fn check(&mut self) {
+        let context = &*self.context;
+        let client = context.client();
+        let is_worker = client.node.handle.routing.forwards();
+        if client.is_stopped() || (is_worker && self.config.receivers.is_empty()) {
             return;
         }
-        let Ok(view) = context.view().await else { return };
+        let Ok(view) = client.view().await else { return };
         if is_worker || view.summary.is_some() {
             // A former replica may still owe the end of its alert.
             self.problems.observe(Vec::new());
             return self.majority.check(context, &view, &self.config, Vec::new()).await;
         }
-        match Config::read(context, &view.ledger).await {
+        match Config::read(client, &view.ledger).await {
             Ok(config) => self.config = config,
             // `status` warns of addresses that cannot be decrypted.
             Err(_) if self.config.receivers.is_empty() => return,
@@ -91,11 +99,11 @@ impl Watcher {
             self.leadership = None;
             if leads {
                 // The next check tries again.
-                let _ = store::remove(context, &view.ledger, ALERT_RECORD).await;
+                let _ = store::remove(client, &view.ledger, ALERT_RECORD).await;
             }
             return;
         }
-        let status = status::read(context, &view, None, usize::MAX).await;
+        let status = context.status(&view).await;
         let problems = reportable(&status, &self.config);
         let (majority, others) = problems.into_iter().partition(|problem| problem.code == NO_MAJORITY);
         self.majority.check(context, &view, &self.config, majority).await;
@@ -108,11 +116,12 @@ impl Watcher {
 
     async fn lead(&mut self, view: &NodeView, status: &Status) {
         let config = &self.config;
-        let context = &self.context;
+        let context = &*self.context;
+        let client = context.client();
         // A new leader may not have applied the last record of its predecessor yet.
-        let Some(newest) = context.confirmed_view(APPLY_PATIENCE).await else { return };
+        let Some(newest) = client.confirmed_view(APPLY_PATIENCE).await else { return };
         // Without the record, open alerts are sent again, which is better than silence.
-        let stored: Record = store::read(context, &newest.ledger, ALERT_RECORD).await.unwrap_or_default();
+        let stored: Record = store::read(client, &newest.ledger, ALERT_RECORD).await.unwrap_or_default();
         let mut outbox = match self.leadership.take() {
             Some(Leadership { term, outbox }) if term == view.term => outbox,
             _ => {
@@ -130,11 +139,11 @@ impl Watcher {
         // Storing comes first, so that the next leader knows all that was sent. If it fails, the alerts go out all the
         // same, and the next check tries again.
         if outbox.record != stored {
-            let _ = store::write(context, ALERT_RECORD, &outbox.record).await;
+            let _ = store::write(client, ALERT_RECORD, &outbox.record).await;
         }
         // While alerts cannot be delivered, the missing heartbeat raises the alarm.
         let heartbeat = if outbox.record.is_stuck() { None } else { Some(self.delay) };
-        outbox.send(&context.node.settings, config, &Origin::of(context, view), heartbeat);
+        outbox.send(&client.node.settings, config, &Origin::of(context, view), heartbeat);
         self.leadership = Some(Leadership { term: view.term, outbox });
     }
 }
@@ -152,20 +161,12 @@ fn reportable(status: &Status, config: &Config) -> Vec<ClusterProblem> {
 }
 
 /// Whether the problem of an alert may only be out of sight.
-fn is_unknown(context: &ApiContext, view: &NodeView, status: &Status, alert: &Alert) -> bool {
+fn is_unknown(context: &dyn Context, view: &NodeView, status: &Status, alert: &Alert) -> bool {
     if is_about_schedule(&alert.code) {
         let Some(schedule) = view.ledger.schedule(&alert.subject) else { return false };
-        let lacks_result = outcomes::known(context, &alert.subject).result.is_none();
+        let lacks_result = !context.has_outcome(&alert.subject);
         // A pause repairs nothing.
         return schedule.paused || (alert.code == ScheduleFailed.name() && lacks_result);
     }
     status.node_named(&alert.subject).is_some_and(|node| !node.answers())
-}
-
-#[cfg(test)]
-impl Watcher {
-    pub(super) fn is_sending(&self) -> bool {
-        self.majority.outbox.is_sending()
-            || self.leadership.as_ref().is_some_and(|leader| leader.outbox.is_sending())
-    }
 }

@@ -5,21 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::Alert;
 use serde::{Deserialize, Serialize};
 
-use super::config::Config;
+use crate::config::Config;
 
 /// Most alerts that wait for a receiver. Beyond it, the oldest is dropped.
-pub(super) const PENDING_ALERTS: usize = 1_000;
+pub(crate) const PENDING_ALERTS: usize = 1_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Record {
-    pub(super) open: Vec<Alert>,
+pub(crate) struct Record {
+    pub(crate) open: Vec<Alert>,
     /// Oldest first.
     pending: Vec<Pending>,
     /// The checksum of each receiver, by its id.
     receivers: BTreeMap<String, String>,
     /// Why the last call to a receiver has failed, by its id.
-    pub(super) errors: BTreeMap<String, String>,
+    pub(crate) errors: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ struct Pending {
 
 impl Record {
     /// Takes in the admin's changes. A new or changed receiver is told of the open alerts.
-    pub(super) fn follow(&mut self, config: &Config) {
+    pub(crate) fn follow(&mut self, config: &Config) {
         let now = config.receivers.iter().map(|receiver| (receiver.id(), receiver.checksum())).collect();
         let before = std::mem::replace(&mut self.receivers, now);
         self.errors.retain(|id, _| before.get(id) == self.receivers.get(id));
@@ -48,7 +48,7 @@ impl Record {
     }
 
     /// Notes that a problem has begun or ended.
-    pub(super) fn add(&mut self, config: &Config, alert: Alert) {
+    pub(crate) fn add(&mut self, config: &Config, alert: Alert) {
         for receiver in config.receivers.iter().filter(|receiver| receiver.gets_messages()) {
             self.add_pending(&alert, receiver.id());
         }
@@ -70,26 +70,26 @@ impl Record {
         self.pending.push(Pending { alert: alert.clone(), receivers: [id].into() });
     }
 
-    pub(super) fn pending_for(&self, id: &str) -> Vec<Alert> {
+    pub(crate) fn pending_for(&self, id: &str) -> Vec<Alert> {
         let lacking = self.pending.iter().filter(|pending| pending.receivers.contains(id));
         lacking.map(|pending| pending.alert.clone()).collect()
     }
 
-    pub(super) fn delivered(&mut self, id: &str, alerts: &[Alert]) {
+    pub(crate) fn delivered(&mut self, id: &str, alerts: &[Alert]) {
         self.errors.remove(id);
         self.remove_pending(|alert, receiver| receiver == id && alerts.contains(alert));
     }
 
     /// Whether an alert waits for a receiver that fails.
-    pub(super) fn is_stuck(&self) -> bool {
+    pub(crate) fn is_stuck(&self) -> bool {
         self.pending.iter().flat_map(|pending| &pending.receivers).any(|id| self.errors.contains_key(id))
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.open.is_empty() && self.pending.is_empty()
     }
 
-    pub(super) fn remove_pending(&mut self, is_done: impl Fn(&Alert, &str) -> bool) {
+    pub(crate) fn remove_pending(&mut self, is_done: impl Fn(&Alert, &str) -> bool) {
         for Pending { alert, receivers } in &mut self.pending {
             receivers.retain(|id| !is_done(alert, id));
         }

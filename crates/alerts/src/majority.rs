@@ -6,26 +6,25 @@ use api_types::{ClusterProblem, NO_MAJORITY};
 use node::NodeView;
 use protocol::Member;
 
-use super::config::Config;
-use super::message::Origin;
-use super::outbox::Outbox;
-use super::record::Record;
-use super::store;
-use super::tracker::Tracker;
-use crate::cluster::contacts;
-use crate::context::ApiContext;
+use crate::Context;
+use crate::config::Config;
+use crate::message::Origin;
+use crate::outbox::Outbox;
+use crate::record::Record;
+use crate::store;
+use crate::tracker::Tracker;
 
-pub(super) struct MajorityAlert {
+pub(crate) struct MajorityAlert {
     delay: Duration,
     tracker: Tracker,
-    pub(super) outbox: Outbox,
+    pub(crate) outbox: Outbox,
     /// What the file has.
     saved: Option<Record>,
 }
 
 impl MajorityAlert {
-    pub(super) async fn load(context: &ApiContext, delay: Duration) -> Self {
-        let saved = store::read_file(context).await;
+    pub(crate) async fn load(context: &dyn Context, delay: Duration) -> Self {
+        let saved = store::read_file(context.client()).await;
         Self {
             delay,
             tracker: Tracker::new(delay),
@@ -34,9 +33,9 @@ impl MajorityAlert {
         }
     }
 
-    pub(super) async fn check(
+    pub(crate) async fn check(
         &mut self,
-        context: &ApiContext,
+        context: &dyn Context,
         view: &NodeView,
         config: &Config,
         problems: Vec<ClusterProblem>,
@@ -55,23 +54,23 @@ impl MajorityAlert {
         }
         let is_ending = view.has_quorum() && !record.open.is_empty();
         let wanted = if record.is_empty() { None } else { Some(record.clone()) };
-        if wanted != self.saved && store::write_file(context, wanted.as_ref()).await {
+        if wanted != self.saved && store::write_file(context.client(), wanted.as_ref()).await {
             self.saved = wanted;
         }
         // A node that was merely offline must not raise the alarm when it is back.
         if !is_ending {
-            self.outbox.send(&context.node.settings, config, &Origin::of(context, view), None);
+            self.outbox.send(&context.client().node.settings, config, &Origin::of(context, view), None);
         }
     }
 }
 
 /// Whether no replica with a lower id answers, which would report it.
-fn is_sender(context: &ApiContext, view: &NodeView, config: &Config) -> bool {
+fn is_sender(context: &dyn Context, view: &NodeView, config: &Config) -> bool {
     let goes_first = |member: &Member| {
         member.id < view.node
             && view.replicas.as_ref().is_none_or(|replicas| replicas.contains(&member.id))
             && !config.ignores(NO_MAJORITY, &member.name)
-            && contacts::state(context, view, member.id).alive
+            && context.is_alive(view, member.id)
     };
     !view.members().any(goes_first)
 }

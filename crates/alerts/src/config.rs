@@ -5,30 +5,30 @@ use std::sync::Arc;
 use api_types::{AlertFields, PROBLEM_CODES};
 use http_service::{Problem, ProblemKind};
 use master::Ledger;
+use node_services::NodeClient;
 use protocol::Webhook;
 use protocol::secret::ALERTS;
 use protocol::submit::parse_webhooks;
 use serde_json::Value;
 
-use super::mail::Mail;
-use super::message::TEMPLATE_NAMES;
-use super::receiver::Receiver;
-use super::store;
-use crate::context::ApiContext;
+use crate::mail::Mail;
+use crate::message::TEMPLATE_NAMES;
+use crate::receiver::Receiver;
+use crate::store;
 
 #[derive(Default)]
-pub(super) struct Config {
+pub(crate) struct Config {
     /// Empty while alerts are off.
-    pub(super) receivers: Vec<Receiver>,
-    pub(super) ignore: Vec<String>,
+    pub(crate) receivers: Vec<Receiver>,
+    pub(crate) ignore: Vec<String>,
 }
 
 impl Config {
-    pub(super) async fn read(context: &ApiContext, ledger: &Ledger) -> Result<Self, Problem> {
-        Self::parse(&store::read(context, ledger, ALERTS).await?)
+    pub(crate) async fn read(client: &NodeClient, ledger: &Ledger) -> Result<Self, Problem> {
+        Self::parse(&store::read(client, ledger, ALERTS).await?)
     }
 
-    pub(super) fn parse(fields: &AlertFields) -> Result<Self, Problem> {
+    pub(crate) fn parse(fields: &AlertFields) -> Result<Self, Problem> {
         let mut receivers = Vec::new();
         if let Some(value) = &fields.webhook {
             receivers.push(Receiver::Webhook(webhook("webhook", value)?));
@@ -53,7 +53,7 @@ impl Config {
         Ok(Self { receivers, ignore })
     }
 
-    pub(super) fn ignores(&self, code: &str, subject: &str) -> bool {
+    pub(crate) fn ignores(&self, code: &str, subject: &str) -> bool {
         self.ignore.iter().any(|entry| entry == code || entry.split_once(':') == Some((code, subject)))
     }
 }
@@ -72,7 +72,7 @@ fn webhook(field: &str, value: &Value) -> Result<Arc<Webhook>, Problem> {
 }
 
 /// Keeps the stored fields that are not given.
-pub(super) fn merge(stored: AlertFields, given: AlertFields) -> AlertFields {
+pub(crate) fn merge(stored: AlertFields, given: AlertFields) -> AlertFields {
     // Another server must not get the old password.
     let old_password = stored.password.filter(|_| given.smtp.is_none());
     AlertFields {
@@ -86,7 +86,7 @@ pub(super) fn merge(stored: AlertFields, given: AlertFields) -> AlertFields {
     }
 }
 
-pub(super) fn without(stored: AlertFields, part: &str) -> Result<AlertFields, Problem> {
+pub(crate) fn without(stored: AlertFields, part: &str) -> Result<AlertFields, Problem> {
     match part {
         "webhook" => Ok(AlertFields { webhook: None, ..stored }),
         "mail" => Ok(AlertFields { mail: None, smtp: None, password: None, from: None, ..stored }),

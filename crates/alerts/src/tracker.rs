@@ -10,7 +10,7 @@ use text::{text_of_time, truncated};
 use tokio::time::Instant;
 
 /// Most open alerts with one code. One more says that the limit is reached.
-pub(super) const OPEN_ALERTS: usize = 100;
+pub(crate) const OPEN_ALERTS: usize = 100;
 /// Longest text of an alert.
 const TEXT_BYTES: usize = 1_000;
 /// Versions and settings differ while the nodes are restarted one by one, so they wait for so many delays.
@@ -27,7 +27,7 @@ struct Sighting {
     last: Instant,
 }
 
-pub(super) struct Tracker {
+pub(crate) struct Tracker {
     delay: Duration,
     /// The problems of the last check.
     present: BTreeMap<Key, ClusterProblem>,
@@ -37,11 +37,11 @@ pub(super) struct Tracker {
 }
 
 impl Tracker {
-    pub(super) fn new(delay: Duration) -> Self {
+    pub(crate) fn new(delay: Duration) -> Self {
         Self { delay, present: BTreeMap::new(), seen: BTreeMap::new(), absent_since: BTreeMap::new() }
     }
 
-    pub(super) fn observe(&mut self, problems: Vec<ClusterProblem>) {
+    pub(crate) fn observe(&mut self, problems: Vec<ClusterProblem>) {
         let now = Instant::now();
         self.present.clear();
         for problem in problems {
@@ -54,12 +54,12 @@ impl Tracker {
     }
 
     /// Lets every end wait for a whole delay from now on.
-    pub(super) fn postpone_ends(&mut self) {
+    pub(crate) fn postpone_ends(&mut self) {
         self.absent_since.clear();
     }
 
     /// The alerts that begin now.
-    pub(super) fn begun(&self, open: &[Alert]) -> Vec<Alert> {
+    pub(crate) fn begun(&self, open: &[Alert]) -> Vec<Alert> {
         let mut begun: Vec<Alert> = Vec::new();
         for (key, problem) in &self.present {
             let Some(seen) = self.seen.get(key) else { continue };
@@ -81,7 +81,7 @@ impl Tracker {
     }
 
     /// The alerts that end now. One whose state `is_unknown` stays open.
-    pub(super) fn ended(&mut self, open: &[Alert], is_unknown: impl Fn(&Alert) -> bool) -> Vec<Alert> {
+    pub(crate) fn ended(&mut self, open: &[Alert], is_unknown: impl Fn(&Alert) -> bool) -> Vec<Alert> {
         let before = std::mem::take(&mut self.absent_since);
         let mut ended = Vec::new();
         for alert in open {

@@ -12,7 +12,7 @@ use node::webhooks::AllowList;
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
-use super::message::Message;
+use crate::message::Message;
 
 /// Most mail addresses.
 const MAIL_ADDRESSES: usize = 10;
@@ -20,16 +20,16 @@ const MAIL_ADDRESSES: usize = 10;
 type SendError = Box<dyn std::error::Error + Send + Sync>;
 
 /// One recipient. Each gets a mail of its own, so that a refused address holds up no other.
-pub(super) struct Mail {
-    pub(super) to: Address,
-    pub(super) from: Address,
+pub(crate) struct Mail {
+    pub(crate) to: Address,
+    pub(crate) from: Address,
     /// Has the user, and always a port.
-    pub(super) server: Url,
-    pub(super) password: Option<String>,
+    pub(crate) server: Url,
+    pub(crate) password: Option<String>,
 }
 
 impl Mail {
-    pub(super) fn parse_all(fields: &AlertFields) -> Result<Vec<Self>, Problem> {
+    pub(crate) fn parse_all(fields: &AlertFields) -> Result<Vec<Self>, Problem> {
         let recipients = fields.mail.as_deref().unwrap_or_default();
         let Some(first) = recipients.first() else {
             if fields.smtp.is_some() || fields.from.is_some() || fields.password.is_some() {
@@ -59,7 +59,7 @@ impl Mail {
         Ok(all)
     }
 
-    pub(super) async fn send(&self, allow: &AllowList, message: &Message) -> Result<(), String> {
+    pub(crate) async fn send(&self, allow: &AllowList, message: &Message) -> Result<(), String> {
         let Err(error) = self.try_send(allow, message).await else { return Ok(()) };
         let mut text = error.to_string().trim_start_matches("Connection error: ").to_string();
         // The error quotes the server, which may repeat what it was sent.
@@ -106,7 +106,7 @@ impl Mail {
         Ok(())
     }
 
-    pub(super) fn compose(&self, message: &Message) -> Result<lettre::Message, SendError> {
+    pub(crate) fn compose(&self, message: &Message) -> Result<lettre::Message, SendError> {
         // This header keeps out-of-office replies away.
         let automatic =
             HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".into());

@@ -1,9 +1,8 @@
 //! Alerts of a fake node, in virtual time and with the default delay. The receiver is a real server on loopback.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use api_types::{Alert, AlertFields, ClusterProblem};
+use alerts::Watcher;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::State;
@@ -16,15 +15,8 @@ use protocol::{ClusterChange, Command, FailureReason, Outcome};
 use serde_json::{Value, json};
 use tower::ServiceExt as _;
 
-use super::config::Config;
-use super::mail::Mail;
-use super::message::{Message, Origin, fitting_a_chat};
-use super::receiver::Receiver;
-use super::record::{PENDING_ALERTS, Record};
-use super::tracker::{OPEN_ALERTS, Tracker};
-use super::watcher::Watcher;
+use super::skipped::fire;
 use crate::context::ApiContext;
-use crate::tests::skipped::fire;
 
 const NOTHING: [&str; 0] = [];
 
@@ -74,7 +66,7 @@ impl Cluster {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/hush", listener.local_addr().unwrap());
         tokio::spawn(async { axum::serve(listener, server).await });
-        Self { watcher: Watcher::new(context.clone()).await, context, node, inbox, url, key, data }
+        Self { watcher: Watcher::new(Box::new(context.clone())).await, context, node, inbox, url, key, data }
     }
 
     async fn start() -> Self {
@@ -116,7 +108,7 @@ impl Cluster {
 
     /// The next leader has only what is stored.
     async fn fail_over(&mut self) {
-        self.watcher = Watcher::new(self.context.clone()).await;
+        self.watcher = Watcher::new(Box::new(self.context.clone())).await;
         self.context.state.schedule_outcomes.lock().clear();
     }
 
@@ -346,61 +338,4 @@ async fn the_addresses_are_no_listed_secret_and_status_warns_if_their_key_is_los
     assert!(cluster.pass(90).await[0].contains("cannot decrypt"));
     cluster.call("DELETE", "alerts", Value::Null).await;
     assert_eq!(cluster.call("GET", "status", Value::Null).await["warnings"], Value::Null);
-}
-
-fn fixture(part: &str) -> Value {
-    serde_json::from_str::<Value>(include_str!("../../../../tests/fixtures/alerts-1.json")).unwrap()[part]
-        .take()
-}
-
-fn stored_fields() -> AlertFields {
-    serde_json::from_value(fixture("receivers")).unwrap()
-}
-
-#[test]
-fn stored_alerts_of_format_1_are_read_whole() {
-    assert_eq!(api_types::to_json(&stored_fields()), fixture("receivers"));
-    assert_eq!(Config::parse(&stored_fields()).unwrap().receivers.len(), 3);
-    let record: Record = serde_json::from_value(fixture("record")).unwrap();
-    assert_eq!(api_types::to_json(&record), fixture("record"));
-}
-
-#[test]
-fn a_line_end_or_markup_in_a_name_stays_text() {
-    let alert = Alert { text: "node <!channel>\r\nBcc: x@example.org is down".into(), ..Alert::default() };
-    let message = Message::new(Origin::default(), vec![alert]);
-    let mail = Mail::parse_all(&stored_fields()).unwrap()[0].compose(&message).unwrap();
-    let sent = String::from_utf8(mail.formatted()).unwrap();
-    assert!(sent.contains(r"Subject: [Understudy] Problem: node <!channel>\r\nBcc:"), "{sent}");
-    assert!(sent.contains("Content-Type: text/plain") && !sent.contains("\nBcc"), "{sent}");
-
-    let webhook = Some(json!({"url": "https://hooks.slack.com/x", "body": {"text": "{{text}} {{log}}"}}));
-    let config = Config::parse(&AlertFields { webhook, ..AlertFields::default() }).unwrap();
-    let Receiver::Webhook(slack) = &config.receivers[0] else { panic!("no webhook") };
-    let body = String::from_utf8(message.webhook_body(slack)).unwrap();
-    assert_eq!(body.matches("&lt;!channel&gt;").count(), 2, "{body}");
-}
-
-#[tokio::test]
-async fn a_flood_is_bounded_and_hides_no_other_kind_of_problem() {
-    let problem = |code: &str, number: usize| ClusterProblem {
-        code: code.into(),
-        subject: number.to_string(),
-        ..ClusterProblem::default()
-    };
-    let mut tracker = Tracker::new(Duration::ZERO);
-    let flood = (0..500).map(|number| problem("disk-full", number));
-    tracker.observe(flood.chain([problem("node-down", 0)]).collect());
-    let open = tracker.begun(&[]);
-    assert!(open[OPEN_ALERTS].text.contains("not reported"));
-    assert_eq!(open[OPEN_ALERTS + 1].code, "node-down");
-    assert_eq!(tracker.begun(&open), []);
-    assert!((2..OPEN_ALERTS).contains(&fitting_a_chat(&open)));
-
-    let config = Config::parse(&stored_fields()).unwrap();
-    let mut record = Record::default();
-    for number in 0..=PENDING_ALERTS {
-        record.add(&config, Alert { began_at: number.to_string(), ..Alert::default() });
-    }
-    assert_eq!(record.pending_for("webhook")[0].began_at, "1");
 }

@@ -9,10 +9,10 @@ use node::settings::Settings;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::config::Config;
-use super::message::{self, Message, Origin};
-use super::receiver::{Receiver, SendFailure};
-use super::record::Record;
+use crate::config::Config;
+use crate::message::{self, Message, Origin};
+use crate::receiver::{Receiver, SendFailure};
+use crate::record::Record;
 
 /// Time limit for a mail. A webhook has a shorter one of its own.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -22,8 +22,8 @@ const MESSAGE_ALERTS: usize = 50;
 const BACKOFF_RANGE: u32 = 10;
 
 #[derive(Default)]
-pub(super) struct Outbox {
-    pub(super) record: Record,
+pub(crate) struct Outbox {
+    pub(crate) record: Record,
     /// By the id of the receiver.
     senders: BTreeMap<String, Sender>,
 }
@@ -39,12 +39,12 @@ struct Sender {
 }
 
 impl Outbox {
-    pub(super) fn new(record: Record) -> Self {
+    pub(crate) fn new(record: Record) -> Self {
         Self { record, senders: BTreeMap::new() }
     }
 
     /// Takes in the admin's changes, and the results of the calls that have ended.
-    pub(super) async fn update(&mut self, config: &Config, delay: Duration) {
+    pub(crate) async fn update(&mut self, config: &Config, delay: Duration) {
         self.record.follow(config);
         let mut before = std::mem::take(&mut self.senders);
         for receiver in &config.receivers {
@@ -79,7 +79,7 @@ impl Outbox {
     }
 
     /// Starts the calls that are due, and the heartbeat if it has an interval.
-    pub(super) fn send(
+    pub(crate) fn send(
         &mut self,
         settings: &Arc<Settings>,
         config: &Config,
@@ -110,11 +110,8 @@ impl Outbox {
                 Some(tokio::spawn(async move { receiver.send(&settings, &message, SEND_TIMEOUT).await }));
         }
     }
-}
 
-#[cfg(test)]
-impl Outbox {
-    pub(super) fn is_sending(&self) -> bool {
+    pub(crate) fn is_sending(&self) -> bool {
         self.senders.values().flat_map(|sender| &sender.call).any(|call| !call.is_finished())
     }
 }

@@ -9,24 +9,24 @@ use node::webhooks::{AfterRefusal, AllowList, CallError, WebhookClient};
 use protocol::Webhook;
 use sha2::{Digest as _, Sha256};
 
-use super::mail::Mail;
-use super::message::Message;
+use crate::mail::Mail;
+use crate::message::Message;
 
 /// Longest error of a receiver that is kept.
 const ERROR_BYTES: usize = 500;
 
 #[derive(Clone)]
-pub(super) enum Receiver {
+pub(crate) enum Receiver {
     Webhook(Arc<Webhook>),
     Mail(Arc<Mail>),
     /// Gets no messages, only a request at regular intervals.
     Heartbeat(Arc<Webhook>),
 }
 
-pub(super) struct SendFailure {
-    pub(super) text: String,
+pub(crate) struct SendFailure {
+    pub(crate) text: String,
     /// The pause that the receiver asks for.
-    pub(super) retry_after: Duration,
+    pub(crate) retry_after: Duration,
 }
 
 impl From<String> for SendFailure {
@@ -46,7 +46,7 @@ impl From<CallError> for SendFailure {
 }
 
 impl Receiver {
-    pub(super) fn kind(&self) -> &'static str {
+    pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Webhook(_) => "webhook",
             Self::Mail(_) => "mail",
@@ -54,12 +54,12 @@ impl Receiver {
         }
     }
 
-    pub(super) fn gets_messages(&self) -> bool {
+    pub(crate) fn gets_messages(&self) -> bool {
         !matches!(self, Self::Heartbeat(_))
     }
 
     /// Stays when an address or a password is corrected, so that the pending alerts stay too.
-    pub(super) fn id(&self) -> String {
+    pub(crate) fn id(&self) -> String {
         match self {
             Self::Mail(mail) => mail.to.to_string(),
             _ => self.kind().into(),
@@ -67,7 +67,7 @@ impl Receiver {
     }
 
     /// Changes with every such correction.
-    pub(super) fn checksum(&self) -> String {
+    pub(crate) fn checksum(&self) -> String {
         let all = match self {
             Self::Webhook(hook) | Self::Heartbeat(hook) => format!("{} {:?}", hook.url, hook.body),
             Self::Mail(mail) => format!("{} {} {:?}", mail.server, mail.from, mail.password),
@@ -76,7 +76,7 @@ impl Receiver {
     }
 
     /// What an admin may see.
-    pub(super) fn shown(&self) -> AlertReceiver {
+    pub(crate) fn shown(&self) -> AlertReceiver {
         let address = match self {
             Self::Webhook(hook) | Self::Heartbeat(hook) => hook.shown_url(),
             Self::Mail(mail) => format!("{} via {}", mail.to, mail.server),
@@ -85,7 +85,7 @@ impl Receiver {
     }
 
     /// What counts is the check before each call; this one lets the admin know at once.
-    pub(super) fn check_allowed(&self, settings: &Settings) -> Result<(), String> {
+    pub(crate) fn check_allowed(&self, settings: &Settings) -> Result<(), String> {
         let url = match self {
             Self::Webhook(hook) | Self::Heartbeat(hook) => hook.url.as_str(),
             Self::Mail(mail) => mail.server.as_str(),
@@ -93,7 +93,7 @@ impl Receiver {
         allowed(settings).check(url).map(drop)
     }
 
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &self,
         settings: &Settings,
         message: &Message,

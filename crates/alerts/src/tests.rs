@@ -1,0 +1,69 @@
+//! The parts that need no node. Those with one are tested through the routes, in the package `api`.
+
+use std::time::Duration;
+
+use api_types::{Alert, AlertFields, ClusterProblem};
+use serde_json::{Value, json};
+
+use crate::config::Config;
+use crate::mail::Mail;
+use crate::message::{Message, Origin, fitting_a_chat};
+use crate::receiver::Receiver;
+use crate::record::{PENDING_ALERTS, Record};
+use crate::tracker::{OPEN_ALERTS, Tracker};
+
+fn fixture(part: &str) -> Value {
+    serde_json::from_str::<Value>(include_str!("../../../tests/fixtures/alerts-1.json")).unwrap()[part].take()
+}
+
+fn stored_fields() -> AlertFields {
+    serde_json::from_value(fixture("receivers")).unwrap()
+}
+
+#[test]
+fn stored_alerts_of_format_1_are_read_whole() {
+    assert_eq!(api_types::to_json(&stored_fields()), fixture("receivers"));
+    assert_eq!(Config::parse(&stored_fields()).unwrap().receivers.len(), 3);
+    let record: Record = serde_json::from_value(fixture("record")).unwrap();
+    assert_eq!(api_types::to_json(&record), fixture("record"));
+}
+
+#[test]
+fn a_line_end_or_markup_in_a_name_stays_text() {
+    let alert = Alert { text: "node <!channel>\r\nBcc: x@example.org is down".into(), ..Alert::default() };
+    let message = Message::new(Origin::default(), vec![alert]);
+    let mail = Mail::parse_all(&stored_fields()).unwrap()[0].compose(&message).unwrap();
+    let sent = String::from_utf8(mail.formatted()).unwrap();
+    assert!(sent.contains(r"Subject: [Understudy] Problem: node <!channel>\r\nBcc:"), "{sent}");
+    assert!(sent.contains("Content-Type: text/plain") && !sent.contains("\nBcc"), "{sent}");
+
+    let webhook = Some(json!({"url": "https://hooks.slack.com/x", "body": {"text": "{{text}} {{log}}"}}));
+    let config = Config::parse(&AlertFields { webhook, ..AlertFields::default() }).unwrap();
+    let Receiver::Webhook(slack) = &config.receivers[0] else { panic!("no webhook") };
+    let body = String::from_utf8(message.webhook_body(slack)).unwrap();
+    assert_eq!(body.matches("&lt;!channel&gt;").count(), 2, "{body}");
+}
+
+#[tokio::test]
+async fn a_flood_is_bounded_and_hides_no_other_kind_of_problem() {
+    let problem = |code: &str, number: usize| ClusterProblem {
+        code: code.into(),
+        subject: number.to_string(),
+        ..ClusterProblem::default()
+    };
+    let mut tracker = Tracker::new(Duration::ZERO);
+    let flood = (0..500).map(|number| problem("disk-full", number));
+    tracker.observe(flood.chain([problem("node-down", 0)]).collect());
+    let open = tracker.begun(&[]);
+    assert!(open[OPEN_ALERTS].text.contains("not reported"));
+    assert_eq!(open[OPEN_ALERTS + 1].code, "node-down");
+    assert_eq!(tracker.begun(&open), []);
+    assert!((2..OPEN_ALERTS).contains(&fitting_a_chat(&open)));
+
+    let config = Config::parse(&stored_fields()).unwrap();
+    let mut record = Record::default();
+    for number in 0..=PENDING_ALERTS {
+        record.add(&config, Alert { began_at: number.to_string(), ..Alert::default() });
+    }
+    assert_eq!(record.pending_for("webhook")[0].began_at, "1");
+}
