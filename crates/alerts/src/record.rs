@@ -80,9 +80,16 @@ impl Record {
         self.remove_pending(|alert, receiver| receiver == id && alerts.contains(alert));
     }
 
-    /// Whether an alert waits for a receiver that fails.
-    pub(crate) fn is_stuck(&self) -> bool {
-        self.pending.iter().flat_map(|pending| &pending.receivers).any(|id| self.errors.contains_key(id))
+    /// Whether an alert has reached nobody, because all receivers fail.
+    pub(crate) fn is_stuck(&self, config: &Config) -> bool {
+        let mut everybody = BTreeSet::new();
+        for receiver in &config.receivers {
+            if receiver.gets_messages() {
+                everybody.insert(receiver.id());
+            }
+        }
+        everybody.iter().all(|id| self.errors.contains_key(id))
+            && self.pending.iter().any(|pending| pending.receivers == everybody)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

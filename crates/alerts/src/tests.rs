@@ -29,6 +29,20 @@ fn stored_alerts_of_format_1_are_read_whole() {
 }
 
 #[test]
+fn only_an_alert_that_reached_nobody_is_stuck() {
+    let config = Config::parse(&stored_fields()).unwrap();
+    let mut record = Record::default();
+    let alert = Alert::default();
+    record.add(&config, alert.clone());
+    record.errors.insert("ops@example.org".into(), "no such user".into());
+    assert!(!record.is_stuck(&config), "the webhook has not been tried");
+    record.errors.insert("webhook".into(), "refused".into());
+    assert!(record.is_stuck(&config));
+    record.delivered("webhook", &[alert]);
+    assert!(!record.is_stuck(&config));
+}
+
+#[test]
 fn a_line_end_or_markup_in_a_name_stays_text() {
     let alert = Alert { text: "node <!channel>\r\nBcc: x@example.org is down".into(), ..Alert::default() };
     let message = Message::new(Origin::default(), vec![alert]);

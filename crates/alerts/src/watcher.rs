@@ -141,8 +141,8 @@ impl Watcher {
         if outbox.record != stored {
             let _ = store::write(client, ALERT_RECORD, &outbox.record).await;
         }
-        // While alerts cannot be delivered, the missing heartbeat raises the alarm.
-        let heartbeat = if outbox.record.is_stuck() { None } else { Some(self.delay) };
+        // While an alert reaches nobody, the missing heartbeat raises the alarm.
+        let heartbeat = if outbox.record.is_stuck(config) { None } else { Some(self.delay) };
         outbox.send(&client.node.settings, config, &Origin::of(context, view), heartbeat);
         self.leadership = Some(Leadership { term: view.term, outbox });
     }
