@@ -10,7 +10,7 @@ use node::NodeView;
 use node_services::NodeClient;
 use node_services::admission::secrets::confirmed_ledger;
 use node_services::limits::CONFIRM_PATIENCE;
-use protocol::secret::{ALERT_RECORD, ALERTS, ALERTS_LEVEL};
+use protocol::secret::{ALERT_RECORD, ALERTS, ALERTS_FORMAT_2_LEVEL, ALERTS_LEVEL};
 
 use crate::config::{self, Config};
 use crate::message::{Message, Origin};
@@ -32,6 +32,9 @@ pub async fn set(client: &NodeClient, given: AlertFields) -> Result<Alerts, Prob
     let ledger = confirmed_ledger(client).await?;
     if ledger.level() < ALERTS_LEVEL {
         return Err(Problem::invalid("alerts", "work only after all nodes are updated").not_accepted());
+    }
+    if ledger.level() < ALERTS_FORMAT_2_LEVEL {
+        config::check_old_codes(&given)?;
     }
     let fields = config::merge(store::read(client, &ledger, ALERTS).await?, given);
     let config = Config::parse(&fields)?;

@@ -6,9 +6,9 @@ use api_types::{AlertFields, PROBLEM_CODES};
 use http_service::{Problem, ProblemKind};
 use master::Ledger;
 use node_services::NodeClient;
-use protocol::Webhook;
 use protocol::secret::ALERTS;
 use protocol::submit::parse_webhooks;
+use protocol::{WarningCode, Webhook};
 use serde_json::Value;
 
 use crate::mail::Mail;
@@ -69,6 +69,17 @@ fn webhook(field: &str, value: &Value) -> Result<Arc<Webhook>, Problem> {
         [one] if one.on.is_empty() => Ok(Arc::clone(one)),
         _ => Err(Problem::invalid(field, "must be one address, without `on`")),
     }
+}
+
+/// Refuses the codes that 0.7.0 lacks. Such a node would take the settings for invalid, and send nothing.
+pub(crate) fn check_old_codes(given: &AlertFields) -> Result<(), Problem> {
+    for code in [WarningCode::NoMemberJobs.name(), WarningCode::ReceiverFails.name()] {
+        if given.ignore.iter().flatten().any(|entry| entry.starts_with(code)) {
+            let rule = format!("takes {code} only after all nodes are updated");
+            return Err(Problem::invalid("ignore", rule).not_accepted());
+        }
+    }
+    Ok(())
 }
 
 /// Keeps the stored fields that are not given.

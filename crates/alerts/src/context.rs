@@ -14,6 +14,9 @@ pub trait Context: Send + Sync {
     /// The status as an admin sees it, with the warnings of all schedules.
     fn status<'a>(&'a self, view: &'a NodeView) -> BoxFuture<'a, Status>;
 
+    /// Sets the kinds of receivers that the status names as failing.
+    fn set_failing_receivers(&self, kinds: Vec<String>);
+
     /// Whether a member is alive, also while there is no leader.
     fn is_alive(&self, view: &NodeView, member: NodeId) -> bool;
 

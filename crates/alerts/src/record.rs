@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::Alert;
+use protocol::WarningCode::ReceiverFails;
 use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
@@ -40,8 +41,12 @@ impl Record {
         for receiver in &config.receivers {
             let id = receiver.id();
             if receiver.gets_messages() && before.get(&id) != self.receivers.get(&id) {
+                let failing = self.failing_kinds(config);
                 for alert in self.open.clone() {
-                    self.add_pending(&alert, id.clone());
+                    let is_repaired = alert.code == ReceiverFails.name() && !failing.contains(&alert.subject);
+                    if !is_repaired {
+                        self.add_pending(&alert, id.clone());
+                    }
                 }
             }
         }
@@ -49,8 +54,15 @@ impl Record {
 
     /// Notes that a problem has begun or ended.
     pub(crate) fn add(&mut self, config: &Config, alert: Alert) {
+        // A receiver would learn of its own failure only when that is over, and the end names both times.
+        let is_for_others = alert.code == ReceiverFails.name() && alert.ended_at.is_none();
         for receiver in config.receivers.iter().filter(|receiver| receiver.gets_messages()) {
-            self.add_pending(&alert, receiver.id());
+            let id = receiver.id();
+            let is_about_it =
+                is_for_others && receiver.kind() == alert.subject && self.errors.contains_key(&id);
+            if !is_about_it {
+                self.add_pending(&alert, id);
+            }
         }
         self.open.retain(|open| open.code != alert.code || open.subject != alert.subject);
         if alert.ended_at.is_none() {
@@ -80,16 +92,22 @@ impl Record {
         self.remove_pending(|alert, receiver| receiver == id && alerts.contains(alert));
     }
 
-    /// Whether an alert has reached nobody, because all receivers fail.
-    pub(crate) fn is_stuck(&self, config: &Config) -> bool {
-        let mut everybody = BTreeSet::new();
+    /// The kinds of the receivers to which the last call has failed, each once.
+    pub(crate) fn failing_kinds(&self, config: &Config) -> Vec<String> {
+        let mut kinds = Vec::new();
         for receiver in &config.receivers {
-            if receiver.gets_messages() {
-                everybody.insert(receiver.id());
+            if self.errors.contains_key(&receiver.id()) {
+                kinds.push(receiver.kind().to_string());
             }
         }
-        everybody.iter().all(|id| self.errors.contains_key(id))
-            && self.pending.iter().any(|pending| pending.receivers == everybody)
+        kinds.dedup();
+        kinds
+    }
+
+    /// Whether an alert has reached nobody, because all receivers fail.
+    pub(crate) fn is_stuck(&self, config: &Config) -> bool {
+        let mut receivers = config.receivers.iter().filter(|receiver| receiver.gets_messages());
+        !self.pending.is_empty() && receivers.all(|receiver| self.errors.contains_key(&receiver.id()))
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -15,6 +15,8 @@ pub(crate) const OPEN_ALERTS: usize = 100;
 const TEXT_BYTES: usize = 1_000;
 /// Versions and settings differ while the nodes are restarted one by one, so they wait for so many delays.
 const ROLLING_DELAYS: u32 = 60;
+/// A failed call counts until the next one, and a heartbeat has only one in each delay.
+const RECEIVER_DELAYS: u32 = 3;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
@@ -104,6 +106,8 @@ impl Tracker {
             Duration::ZERO
         } else if code == OUTDATED || code == WarningCode::SettingsDiffer.name() {
             self.delay * ROLLING_DELAYS
+        } else if code == WarningCode::ReceiverFails.name() {
+            self.delay * RECEIVER_DELAYS
         } else {
             self.delay
         }

@@ -94,6 +94,9 @@ impl Watcher {
             Err(_) => {}
         }
         let leads = view.has_quorum() && view.leader == Some(view.node);
+        let mut record: Record = store::read(client, &view.ledger, ALERT_RECORD).await.unwrap_or_default();
+        record.follow(&self.config);
+        context.set_failing_receivers(record.failing_kinds(&self.config));
         if self.config.receivers.is_empty() {
             self.problems.observe(Vec::new());
             self.leadership = None;

@@ -55,7 +55,7 @@ objects! {
     pub struct Alert {
         /// Such as `node-down`.
         pub code: String,
-        /// The name of the node, schedule or setting. Empty for the whole cluster.
+        /// The name of the node, schedule or setting, or the kind of a receiver. Empty for the whole cluster.
         pub subject: String,
         /// What has happened, and what to do.
         pub text: String,

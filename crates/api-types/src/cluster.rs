@@ -60,6 +60,9 @@ objects! {
         /// The nodes whose setting `limits` differs from the leader's.
         #[serde(skip_serializing_if = "is_default")]
         pub other_limits: Vec<String>,
+        /// The kinds of receivers of alerts to which the last call has failed: `webhook`, `mail` or `heartbeat`.
+        #[serde(skip_serializing_if = "is_default")]
+        pub failing_receivers: Vec<String>,
         /// The first schedules that make no jobs because their previous one does not end.
         #[serde(skip_serializing_if = "is_default")]
         pub warnings: Vec<crate::Warning>,

@@ -13,17 +13,17 @@ pub const OUTDATED: &str = "outdated";
 
 /// The codes of all problems. Users ignore alerts by them, so a released one must not change.
 #[rustfmt::skip]
-pub const PROBLEM_CODES: [&str; 19] = [
+pub const PROBLEM_CODES: [&str; 20] = [
     NO_MAJORITY, "node-down", "starting", OUTDATED, "settings-differ", "jobs-refused", "disk-error", "disk-full",
     "certificate", "node-lacks", "no-isolation", "schedule-failed", "schedule-waits", "schedule-skipped",
-    "secret-unusable", "address-missing", "data-differs", "one-way-link", "no-member-jobs",
+    "secret-unusable", "address-missing", "data-differs", "one-way-link", "no-member-jobs", "receiver-fails",
 ];
 
 /// One thing that is wrong. Code and subject identify it, while the numbers in its text may change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterProblem {
     pub code: String,
-    /// The name of the node, schedule or setting. Empty for the whole cluster.
+    /// The name of the node, schedule or setting, or the kind of a receiver. Empty for the whole cluster.
     pub subject: String,
     pub text: String,
     /// What to do, unless the text says that.
@@ -46,6 +46,7 @@ impl ClusterProblem {
     #[must_use]
     pub fn page(&self) -> String {
         match (is_about_schedule(&self.code), self.subject.as_str()) {
+            _ if self.code == WarningCode::ReceiverFails.name() => "/".into(),
             (false, _) => "/cluster".into(),
             (true, "") => "/schedules".into(),
             (true, name) => {
@@ -99,6 +100,12 @@ impl Status {
                  set isolation.enabled"
             );
             problems.push(ClusterProblem::new(WarningCode::NoIsolation.name(), "", text, ""));
+        }
+        for kind in &self.failing_receivers {
+            let text = format!("the {kind} for alerts fails");
+            let advice = "`understudy alert show` says why";
+            let problem = ClusterProblem::new(WarningCode::ReceiverFails.name(), kind, text, advice);
+            problems.push(ClusterProblem { is_warning: true, ..problem });
         }
         for warning in &self.warnings {
             let subject = warning.schedule.as_deref().unwrap_or_default();

@@ -68,6 +68,10 @@ impl alerts::Context for ApiContext {
         Box::pin(status::read(self, view, None, usize::MAX))
     }
 
+    fn set_failing_receivers(&self, kinds: Vec<String>) {
+        *self.state.failing_receivers.lock() = kinds;
+    }
+
     fn is_alive(&self, view: &NodeView, member: NodeId) -> bool {
         contacts::state(self, view, member).alive
     }

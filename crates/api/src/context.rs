@@ -62,6 +62,8 @@ pub(super) struct ApiState {
     pub(super) recent: Mutex<Recent>,
     pub(super) usage: Mutex<UsageAnswers>,
     pub(super) unusable_secrets: Arc<tokio::sync::Mutex<UnusableSecrets>>,
+    /// The kinds of receivers of alerts that fail. They are kept here, so that a status decrypts nothing.
+    pub(super) failing_receivers: Mutex<Vec<String>>,
     /// By the name of the schedule.
     pub(super) schedule_outcomes: Mutex<BTreeMap<String, state::ScheduleOutcome>>,
 }
@@ -108,6 +110,7 @@ impl ApiContext {
             recent: Mutex::default(),
             usage: Mutex::default(),
             unusable_secrets: Arc::default(),
+            failing_receivers: Mutex::default(),
             schedule_outcomes: Mutex::default(),
         });
         Self { node_client, state }

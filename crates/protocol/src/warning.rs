@@ -208,6 +208,8 @@ codes! {
     NodeDown "node-down",
     /// In a cluster with accounts, no program of a member can start on a node.
     NoMemberJobs "no-member-jobs",
+    /// The last call to a receiver of alerts has failed.
+    ReceiverFails "receiver-fails",
 }
 
 impl WarningCode {

@@ -65,6 +65,7 @@ pub(crate) async fn read(
         jobs: counts(view),
         leaderless_ms: leaderless_ms(view),
         other_limits: with_other_limits(view),
+        failing_receivers: context.state.failing_receivers.lock().clone(),
         warnings: of_schedules
             .into_iter()
             .chain(unusable.warnings)

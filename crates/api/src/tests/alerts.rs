@@ -24,6 +24,7 @@ const NOTHING: [&str; 0] = [];
 struct Inbox {
     refuses: bool,
     refused: usize,
+    refuses_heartbeats: bool,
     messages: Vec<Value>,
     heartbeats: usize,
 }
@@ -36,6 +37,12 @@ async fn receive(State(inbox): State<Arc<Mutex<Inbox>>>, body: String) -> Status
     }
     inbox.messages.push(serde_json::from_str(&body).unwrap());
     StatusCode::OK
+}
+
+async fn beat(State(inbox): State<Arc<Mutex<Inbox>>>) -> StatusCode {
+    let mut inbox = inbox.lock();
+    inbox.heartbeats += 1;
+    if inbox.refuses_heartbeats { StatusCode::GONE } else { StatusCode::OK }
 }
 
 struct Cluster {
@@ -61,7 +68,6 @@ impl Cluster {
         let context = ApiContext::new(client, rules);
 
         let inbox = Arc::new(Mutex::new(Inbox::default()));
-        let beat = async |State(inbox): State<Arc<Mutex<Inbox>>>| inbox.lock().heartbeats += 1;
         let server = Router::new().route("/{path}", post(receive).get(beat)).with_state(Arc::clone(&inbox));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/hush", listener.local_addr().unwrap());
@@ -282,6 +288,40 @@ async fn a_receiver_that_refuses_is_shown_and_gets_all_later_from_the_next_leade
 }
 
 #[tokio::test]
+async fn status_and_the_others_tell_of_a_failing_receiver() {
+    let mut cluster = Cluster::start().await;
+    cluster.call("PUT", "alerts", json!({"heartbeat": cluster.url})).await;
+    cluster.inbox.lock().refuses_heartbeats = true;
+    cluster.pass(30).await;
+    assert_eq!(cluster.call("GET", "status", Value::Null).await["failing_receivers"], json!(["heartbeat"]));
+    cluster.inbox.lock().refuses_heartbeats = false;
+    assert_eq!(cluster.pass(300).await, NOTHING, "one failure is no alert");
+    assert_eq!(cluster.call("GET", "status", Value::Null).await["failing_receivers"], Value::Null);
+
+    cluster.inbox.lock().refuses_heartbeats = true;
+    assert_eq!(cluster.pass(300).await, ["Problem: the heartbeat for alerts fails"]);
+    cluster.fail_over().await;
+    assert_eq!(cluster.pass(120).await, NOTHING);
+    cluster.inbox.lock().refuses_heartbeats = false;
+    assert_eq!(cluster.pass(150).await, ["Resolved: the heartbeat for alerts fails"]);
+}
+
+#[tokio::test]
+async fn a_corrected_receiver_hears_only_that_its_failure_is_over() {
+    let mut cluster = Cluster::start().await;
+    cluster.inbox.lock().refuses = true;
+    cluster.set_alive(false);
+    cluster.pass(300).await;
+    assert_eq!(cluster.call("GET", "alerts", Value::Null).await["open"][1]["code"], "receiver-fails");
+    cluster.inbox.lock().refuses = false;
+    cluster.call("PUT", "alerts", json!({"webhook": format!("{}2", cluster.url)})).await;
+    assert_eq!(
+        cluster.pass(90).await,
+        ["Problem: node n2 is down", "Resolved: the webhook for alerts fails"]
+    );
+}
+
+#[tokio::test]
 async fn a_new_address_hears_of_open_alerts_and_nobody_of_ignored_ones() {
     let mut cluster = Cluster::start().await;
     cluster.call("PUT", "alerts", json!({"ignore": ["node-down:n2"]})).await;
@@ -321,6 +361,11 @@ async fn bad_settings_are_refused_without_repeating_a_secret_and_change_nothing(
         assert!(answer["status"] == 422 && answer.to_string().contains(cause), "{cause}: {answer}");
     }
     assert_eq!(cluster.call("GET", "alerts", Value::Null).await, stored);
+
+    let mixed = Cluster::without_alerts(6).await;
+    let answer =
+        mixed.call("PUT", "alerts", json!({"webhook": mixed.url, "ignore": ["receiver-fails:mail"]})).await;
+    assert!(answer.to_string().contains("after all nodes are updated"), "{answer}");
 
     let old = Cluster::without_alerts(5).await;
     let answer = old.call("PUT", "alerts", json!({"webhook": old.url})).await;

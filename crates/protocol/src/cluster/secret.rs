@@ -26,6 +26,8 @@ pub const LACKS_SECRET_HEADER: &str = "lacks-secret";
 
 /// The level of a cluster from which on it stores and sends alerts.
 pub const ALERTS_LEVEL: u16 = 6;
+/// The level from which on their stored data may have what 0.8.0 has added.
+pub const ALERTS_FORMAT_2_LEVEL: u16 = 7;
 /// The cluster's own secret with the receivers of alerts.
 pub const ALERTS: &str = "UNDERSTUDY_ALERTS";
 /// The cluster's own secret with the alerts that are open or not delivered yet.
