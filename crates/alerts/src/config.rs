@@ -11,7 +11,7 @@ use protocol::submit::parse_webhooks;
 use protocol::{WarningCode, Webhook};
 use serde_json::Value;
 
-use crate::mail::Mail;
+use crate::mail::{Mail, login_address};
 use crate::message::TEMPLATE_NAMES;
 use crate::receiver::Receiver;
 use crate::store;
@@ -85,16 +85,26 @@ pub(crate) fn check_old_codes(given: &AlertFields) -> Result<(), Problem> {
 /// Keeps the stored fields that are not given.
 pub(crate) fn merge(stored: AlertFields, given: AlertFields) -> AlertFields {
     // Another server must not get the old password.
-    let old_password = stored.password.filter(|_| given.smtp.is_none());
+    let old_password = if given.smtp.is_none() { stored.password.clone() } else { None };
+    let from = given.from.or_else(|| sender(&stored, given.smtp.as_deref()));
     AlertFields {
         webhook: given.webhook.or(stored.webhook),
         mail: given.mail.or(stored.mail),
         smtp: given.smtp.or(stored.smtp),
         password: given.password.or(old_password),
-        from: given.from.or(stored.from),
+        from,
         heartbeat: given.heartbeat.or(stored.heartbeat),
         ignore: given.ignore.or(stored.ignore),
     }
+}
+
+/// A new login that is an address becomes the sender, unless the admin has chosen another one. It is stored, so that
+/// nodes of 0.7.0 use it too, and older settings keep the first recipient.
+fn sender(stored: &AlertFields, new_server: Option<&str>) -> Option<String> {
+    let old_login = stored.smtp.as_deref().and_then(login_address);
+    let new_login = new_server.and_then(login_address);
+    let is_chosen = stored.from.is_some() && stored.from != old_login;
+    if is_chosen || new_login.is_none() || new_login == old_login { stored.from.clone() } else { new_login }
 }
 
 pub(crate) fn without(stored: AlertFields, part: &str) -> Result<AlertFields, Problem> {

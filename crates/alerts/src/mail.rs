@@ -6,7 +6,7 @@ use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Tls, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
-use lettre::transport::smtp::{SMTP_PORT, SUBMISSION_PORT, SUBMISSIONS_PORT};
+use lettre::transport::smtp::{self, SMTP_PORT, SUBMISSION_PORT, SUBMISSIONS_PORT};
 use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Tokio1Executor};
 use node::webhooks::AllowList;
 use percent_encoding::percent_decode_str;
@@ -71,8 +71,18 @@ impl Mail {
             text += "; a private authority must be known to the machine, or be in the node's SSL_CERT_FILE";
         } else if text.contains("InvalidContentType") {
             text += "; for a port with STARTTLS, write smtp://";
+        } else if self.may_be_wrong_sender(&error) {
+            text += &format!("; if this user may not send as {}, choose the sender with --from", self.from);
         }
         Err(text)
+    }
+
+    /// Postfix refuses the sender of somebody else with 553, and Microsoft 365 with 554.
+    fn may_be_wrong_sender(&self, error: &SendError) -> bool {
+        let code = error.downcast_ref::<smtp::Error>().and_then(smtp::Error::status).map(u16::from);
+        matches!(code, Some(553 | 554))
+            && self.password.is_some()
+            && login(&self.server) != self.from.to_string()
     }
 
     async fn try_send(&self, allow: &AllowList, message: &Message) -> Result<(), SendError> {
@@ -99,8 +109,7 @@ impl Mail {
             });
         }
         if let Some(password) = &self.password {
-            let user = percent_decode_str(self.server.username()).decode_utf8_lossy();
-            builder = builder.credentials(Credentials::new(user.into(), password.clone()));
+            builder = builder.credentials(Credentials::new(login(&self.server), password.clone()));
         }
         builder.build::<Tokio1Executor>().send(self.compose(message)?).await?;
         Ok(())
@@ -119,6 +128,16 @@ impl Mail {
             .header(ContentType::TEXT_PLAIN);
         Ok(builder.body(message.mail_body())?)
     }
+}
+
+fn login(server: &Url) -> String {
+    percent_decode_str(server.username()).decode_utf8_lossy().into()
+}
+
+/// The login in the address of a server, if it is a mail address.
+pub(crate) fn login_address(server: &str) -> Option<String> {
+    let address: Address = login(&Url::parse(server).ok()?).parse().ok()?;
+    Some(address.to_string())
 }
 
 /// A password never travels without TLS.

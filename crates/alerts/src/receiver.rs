@@ -81,7 +81,8 @@ impl Receiver {
             Self::Webhook(hook) | Self::Heartbeat(hook) => hook.shown_url(),
             Self::Mail(mail) => format!("{} via {}", mail.to, mail.server),
         };
-        AlertReceiver { kind: self.kind().into(), address, ..AlertReceiver::default() }
+        let from = if let Self::Mail(mail) = self { Some(mail.from.to_string()) } else { None };
+        AlertReceiver { kind: self.kind().into(), address, from, ..AlertReceiver::default() }
     }
 
     /// What counts is the check before each call; this one lets the admin know at once.

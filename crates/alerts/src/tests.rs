@@ -5,7 +5,7 @@ use std::time::Duration;
 use api_types::{Alert, AlertFields, ClusterProblem};
 use serde_json::{Value, json};
 
-use crate::config::Config;
+use crate::config::{Config, merge};
 use crate::mail::Mail;
 use crate::message::{Message, Origin, fitting_a_chat};
 use crate::receiver::Receiver;
@@ -40,6 +40,31 @@ fn only_an_alert_that_reached_nobody_is_stuck() {
     assert!(record.is_stuck(&config));
     record.delivered("webhook", &[alert]);
     assert!(!record.is_stuck(&config));
+}
+
+#[test]
+fn a_new_login_is_the_sender() {
+    let server = |login: &str| json!({"mail": ["ops@a.test"], "smtp": format!("smtp://{login}@a.test"), "password": "x"});
+    let set = |stored: Value, given: Value| {
+        let [stored, given] = [stored, given].map(|fields| serde_json::from_value(fields).unwrap());
+        api_types::to_json(&merge(stored, given))
+    };
+    let sender = |fields: Value| {
+        Mail::parse_all(&serde_json::from_value(fields).unwrap()).unwrap()[0].from.to_string()
+    };
+
+    let new = set(json!({}), server("me@a.test"));
+    assert_eq!(sender(new.clone()), "me@a.test");
+    assert_eq!(sender(set(json!({}), server("me"))), "ops@a.test");
+    assert_eq!(sender(set(new.clone(), server("you%40a.test"))), "you@a.test");
+    let chosen = set(new, json!({"from": "cluster@a.test"}));
+    assert_eq!(sender(set(chosen, server("you@a.test"))), "cluster@a.test");
+
+    // 0.7.0 has stored no sender. A new password comes with the same login.
+    let old = server("me@a.test");
+    for given in [json!({}), json!({"ignore": []}), old.clone()] {
+        assert_eq!(sender(set(old.clone(), given)), "ops@a.test");
+    }
 }
 
 #[test]

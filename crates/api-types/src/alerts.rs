@@ -20,7 +20,7 @@ objects! {
         /// The password of that user. It must be given again with each `smtp`.
         #[serde(skip_serializing_if = "is_default")]
         pub password: Option<String>,
-        /// The sender of mail. Without it, the first address of `mail`.
+        /// The sender of mail. Without it, the user of a new `smtp` if that is an address, or else the first address of `mail`.
         #[serde(skip_serializing_if = "is_default")]
         pub from: Option<String>,
         /// An address that the leader requests each minute.
@@ -45,6 +45,9 @@ objects! {
         pub kind: String,
         /// Without path and password.
         pub address: String,
+        /// The sender of mail.
+        #[serde(skip_serializing_if = "is_default")]
+        pub from: Option<String>,
         /// Number of alerts that it has not got yet.
         pub pending: usize,
         /// Why the last delivery, or the test, has failed.

@@ -49,7 +49,7 @@ pub struct SetFlags {
     /// Mail server: smtp[s]://[USER@]HOST[:PORT]; asks for the user's password
     #[arg(long, value_name = "URL")]
     smtp: Option<String>,
-    /// Sender of mail [default: the first recipient]
+    /// Sender of mail [default: USER if that is an address, or else the first recipient]
     #[arg(long, value_name = "ADDRESS")]
     from: Option<String>,
     /// Address to request each minute; - reads standard input
@@ -138,6 +138,9 @@ fn show(alerts: &Alerts) -> Result<(), Failure> {
         rows.push(row![receiver.kind, receiver.address, receiver.pending, cell(receiver.error.as_ref())]);
     }
     output::table(&rows)?;
+    if let Some(from) = alerts.receivers.iter().find_map(|receiver| receiver.from.as_ref()) {
+        output::line(&safe(&format!("sender of mail: {from}")))?;
+    }
     if !alerts.ignore.is_empty() {
         output::line(&safe(&format!("ignored: {}", alerts.ignore.join(","))))?;
     }
