@@ -1,5 +1,7 @@
 //! Sends a message over SMTP.
 
+use std::net::{IpAddr, SocketAddr};
+
 use api_types::AlertFields;
 use http_service::Problem;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
@@ -89,14 +91,16 @@ impl Mail {
         allow.check(self.server.as_str())?;
         let host = self.server.host_str().unwrap_or_default().trim_matches(['[', ']']).to_string();
         let port = self.server.port().unwrap_or_default();
+        let mut addresses: Vec<SocketAddr> = tokio::net::lookup_host((host.as_str(), port)).await?.collect();
         let mut target = host.clone();
         if *allow != AllowList::everything() {
             // The connection goes to the address that was checked.
-            let mut found = tokio::net::lookup_host((host.as_str(), port)).await?;
-            let allowed = found.find(|address| allow.may_connect(address.ip()));
-            target = allowed.ok_or("not allowed: add its network to [webhooks] allow")?.ip().to_string();
+            addresses.retain(|address| allow.may_connect(address.ip()));
+            target =
+                addresses.first().ok_or("not allowed: add its network to [webhooks] allow")?.ip().to_string();
         }
-        let hello = ClientId::Domain(system::machine::host_name());
+        let own_address = addresses.into_iter().find_map(system::network::source_towards);
+        let hello = hello_name(system::machine::host_name(), own_address);
         let mut builder =
             AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(target).port(port).hello_name(hello);
         if is_encrypted(&self.server) {
@@ -127,6 +131,16 @@ impl Mail {
             .raw_header(automatic)
             .header(ContentType::TEXT_PLAIN);
         Ok(builder.body(message.mail_body())?)
+    }
+}
+
+/// The name for `EHLO`. RFC 5321 asks for a full host name, or else the address in brackets.
+pub(crate) fn hello_name(host_name: String, own_address: Option<IpAddr>) -> ClientId {
+    match own_address.map(|address| address.to_canonical()) {
+        _ if host_name.trim_matches('.').contains('.') => ClientId::Domain(host_name),
+        Some(IpAddr::V4(address)) => ClientId::Ipv4(address),
+        Some(IpAddr::V6(address)) => ClientId::Ipv6(address),
+        None => ClientId::Domain(host_name),
     }
 }
 

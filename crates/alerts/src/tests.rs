@@ -6,7 +6,7 @@ use api_types::{Alert, AlertFields, ClusterProblem};
 use serde_json::{Value, json};
 
 use crate::config::{Config, merge};
-use crate::mail::Mail;
+use crate::mail::{Mail, hello_name};
 use crate::message::{Message, Origin, fitting_a_chat};
 use crate::receiver::Receiver;
 use crate::record::{PENDING_ALERTS, Record};
@@ -64,6 +64,18 @@ fn a_new_login_is_the_sender() {
     let old = server("me@a.test");
     for given in [json!({}), json!({"ignore": []}), old.clone()] {
         assert_eq!(sender(set(old.clone(), given)), "ops@a.test");
+    }
+}
+
+#[test]
+fn ehlo_has_a_full_name_or_the_address() {
+    for (name, address, expected) in [
+        ("alpha.example.org", "192.0.2.1", "alpha.example.org"),
+        ("alpha", "192.0.2.1", "[192.0.2.1]"),
+        ("alpha.", "::ffff:192.0.2.1", "[192.0.2.1]"),
+        ("alpha", "2001:db8::1", "[IPv6:2001:db8::1]"),
+    ] {
+        assert_eq!(hello_name(name.into(), address.parse().ok()).to_string(), expected);
     }
 }
 
