@@ -67,9 +67,19 @@ pub async fn remove(client: &NodeClient, part: Option<&str>) -> Result<Alerts, P
     Ok(shown(client, &ledger, config).await)
 }
 
-/// Calls each receiver once from this node.
-pub async fn test(context: &dyn Context, view: &NodeView) -> Result<Alerts, Problem> {
-    let config = Config::read(context.client(), &view.ledger).await?;
+/// Calls the receiver at this position once from this node, or else all of them at the same time.
+pub async fn test(
+    context: &dyn Context,
+    view: &NodeView,
+    position: Option<usize>,
+) -> Result<Alerts, Problem> {
+    let mut config = Config::read(context.client(), &view.ledger).await?;
+    if let Some(position) = position {
+        let Some(receiver) = config.receivers.get(position) else {
+            return Err(Problem::invalid("receiver", "is not the position of a receiver"));
+        };
+        config.receivers = vec![receiver.clone()];
+    }
     let settings = &context.client().node.settings;
     let message = Message::test(Origin::of(context, view));
     let calls: Vec<_> =

@@ -1,4 +1,4 @@
-//! Delivers the pending alerts of a record. Each receiver has a task of its own, so that none waits for another.
+//! Delivers the pending alerts of a record. Each receiver has a task of its own, so that only mails wait for each other.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api_types::Alert;
 use node::settings::Settings;
+use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -26,6 +27,8 @@ pub(crate) struct Outbox {
     pub(crate) record: Record,
     /// By the id of the receiver.
     senders: BTreeMap<String, Sender>,
+    /// Held while a mail is sent, because servers allow a user only a few connections.
+    mail_turn: Arc<Mutex<()>>,
 }
 
 #[derive(Default)]
@@ -38,9 +41,18 @@ struct Sender {
     not_before: Option<Instant>,
 }
 
+impl Drop for Sender {
+    /// A mail to a server that the admin has replaced must not hold up the new ones.
+    fn drop(&mut self) {
+        if let Some(call) = &self.call {
+            call.abort();
+        }
+    }
+}
+
 impl Outbox {
     pub(crate) fn new(record: Record) -> Self {
-        Self { record, senders: BTreeMap::new() }
+        Self { record, ..Self::default() }
     }
 
     /// Takes in the admin's changes, and the results of the calls that have ended.
@@ -52,7 +64,8 @@ impl Outbox {
             let checksum = receiver.checksum();
             // A corrected address is tried at once.
             let known = before.remove(&id).filter(|sender| sender.checksum == checksum);
-            let mut sender = known.unwrap_or(Sender { checksum, ..Sender::default() });
+            let mut sender = known.unwrap_or_default();
+            sender.checksum = checksum;
             if let Some(call) = sender.call.take_if(|call| call.is_finished()) {
                 match call.await.unwrap_or_else(|error| Err(error.to_string().into())) {
                     Ok(()) => {
@@ -106,8 +119,12 @@ impl Outbox {
             let receiver = receiver.clone();
             let settings = Arc::clone(settings);
             sender.alerts = alerts;
-            sender.call =
-                Some(tokio::spawn(async move { receiver.send(&settings, &message, SEND_TIMEOUT).await }));
+            let mail_turn = Arc::clone(&self.mail_turn);
+            sender.call = Some(tokio::spawn(async move {
+                let _turn =
+                    if let Receiver::Mail(_) = receiver { Some(mail_turn.lock().await) } else { None };
+                receiver.send(&settings, &message, SEND_TIMEOUT).await
+            }));
         }
     }
 

@@ -281,7 +281,7 @@ operations! {
     GetAlerts: GET "/api/v1/alerts" "Read the receivers of alerts, and the open alerts" [] => 200: Alerts;
     SetAlerts: PUT "/api/v1/alerts" "Change who gets alerts" [] AlertFields => 200: Alerts;
     RemoveAlerts: DELETE "/api/v1/alerts" "Turn alerts off" [ALERT_PART] => 200: Alerts;
-    TestAlerts: POST "/api/v1/nodes/{name}/alerts/test" "Send a test alert from a replica" [] => 200: Alerts;
+    TestAlerts: POST "/api/v1/nodes/{name}/alerts/test" "Send a test alert from a replica" [RECEIVER] => 200: Alerts;
     GetCaller: GET "/api/v1/self" "Read name and role of the token that is sent"
         [] => 200: Identity;
     ListSecrets: GET "/api/v1/secrets" "List the names of secrets" [OWNER] => 200: Secrets;

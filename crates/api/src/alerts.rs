@@ -37,7 +37,7 @@ pub(crate) async fn remove(context: ApiContext, call: Call) -> Reply {
     Ok(response::json(&admin::remove(&context, call.get("only")).await?))
 }
 
-/// `POST /nodes/{name}/alerts/test`: that node calls each receiver once.
+/// `POST /nodes/{name}/alerts/test`: that node calls one receiver or all.
 pub(crate) async fn test(context: ApiContext, call: Call) -> Reply {
     let view = context.newest_view(CONFIRM_PATIENCE).await?;
     let name = call.node(call.name());
@@ -51,7 +51,8 @@ pub(crate) async fn test(context: ApiContext, call: Call) -> Reply {
     let Ok(_permit) = context.state.webhook_tests.try_acquire() else {
         return Err(Problem::new(ProblemKind::Full, "other tests are running; try again later"));
     };
-    Ok(response::json(&admin::test(&context, &view).await?))
+    let position = call.number("receiver")?.map(|position| position as usize);
+    Ok(response::json(&admin::test(&context, &view, position).await?))
 }
 
 /// Sends alerts until the process ends.

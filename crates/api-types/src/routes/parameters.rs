@@ -115,6 +115,7 @@ parameters! {
     OWNER "submitter" Text, "Whose secrets; an admin can name somebody else"
     FILES_ONLY "files_only" Flag, "Keep the jobs, and delete only their stored files"
     ALERT_PART "only" Text, "Remove only `webhook`, `mail`, `heartbeat` or `ignore`"
+    RECEIVER "receiver" Number(0, 99), "Test only the receiver at this position, from 0. Otherwise all are called at the same time"
     ARG "arg" Text, "An argument of the script. Can be repeated"
     ENV "env" Text, "A variable of the program: `NAME=VALUE`. Can be repeated"
     NEW_LABEL "label" Text, "A label of the job: `name=value`. Can be repeated"

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 
-use api_types::{AlertFields, Alerts, Answer};
+use api_types::{AlertFields, AlertReceiver, Alerts, Answer, Node};
 use clap::{Args, Subcommand};
-use futures_util::future::join_all;
 use http_service::ApiRequest;
+use protocol::secret::ALERTS_FORMAT_2_LEVEL;
 use serde_json::json;
 
 use crate::commands::people::secret::read_value;
@@ -65,8 +65,10 @@ pub(crate) async fn run(client: &Client, command: AlertCommand) -> Outcome {
     let read = async || client.get::<Answer<Alerts>>(ALERTS).await.map_err(client::of_newer_route);
     match command {
         AlertCommand::Show => client.print(&read().await?, show),
-        AlertCommand::Test if read().await?.receivers.is_empty() => Err(Failure::error(OFF)),
-        AlertCommand::Test => test(client).await,
+        AlertCommand::Test => match read().await?.receivers.len() {
+            0 => Err(Failure::error(OFF)),
+            count => test(client, count).await,
+        },
         AlertCommand::Set(flags) => {
             // Whoever may not set alerts learns that before typing a password.
             read().await?;
@@ -152,31 +154,28 @@ fn show(alerts: &Alerts) -> Result<(), Failure> {
 }
 
 /// Any replica may have to send an alert, and each has its own firewall and certificates.
-async fn test(client: &Client) -> Outcome {
+async fn test(client: &Client, count: usize) -> Outcome {
     let status = client.status().await?;
-    let replicas: Vec<_> = status.nodes.iter().filter(|node| node.replica != Some(false)).collect();
-    let key = client::new_key()?;
-    let answers = join_all(replicas.iter().map(async |node| {
-        if !node.alive {
-            return Err(Failure::error("not tested, because the node is down"));
-        }
-        let path = format!("/api/v1/nodes/{}/alerts/test", encoded(&node.name));
-        send(client, ApiRequest::post(&path, &key)).await
-    }));
+    // Mail servers allow a user only a few connections. A node of 0.7.0 can only call all receivers at once.
+    let queries = if status.level >= ALERTS_FORMAT_2_LEVEL {
+        (0..count).map(|position| format!("?receiver={position}")).collect()
+    } else {
+        vec![String::new()]
+    };
     let mut exit = Exit::Ok;
     let mut rows = vec![row!["NODE", "RECEIVER", "ADDRESS", "RESULT"]];
     let mut by_node = BTreeMap::new();
-    for (node, answer) in replicas.iter().zip(answers.await) {
-        match answer {
-            Ok(answer) => {
-                for receiver in &answer.receivers {
+    for node in status.nodes.iter().filter(|node| node.replica != Some(false)) {
+        match test_from(client, node, &queries).await {
+            Ok(receivers) => {
+                for receiver in &receivers {
                     let result = receiver.error.as_deref().unwrap_or("delivered");
                     rows.push(row![node.name, receiver.kind, receiver.address, result]);
                     if receiver.error.is_some() {
                         exit = Exit::Error;
                     }
                 }
-                by_node.insert(&node.name, json!({"receivers": answer.receivers}));
+                by_node.insert(&node.name, json!({"receivers": receivers}));
             }
             Err(failure) => {
                 exit = Exit::Error;
@@ -191,4 +190,17 @@ async fn test(client: &Client) -> Outcome {
         output::table(&rows)?
     }
     Ok(exit)
+}
+
+async fn test_from(client: &Client, node: &Node, queries: &[String]) -> Result<Vec<AlertReceiver>, Failure> {
+    if !node.alive {
+        return Err(Failure::error("not tested, because the node is down"));
+    }
+    let mut receivers = Vec::new();
+    for query in queries {
+        let path = format!("/api/v1/nodes/{}/alerts/test{query}", encoded(&node.name));
+        let answer = send(client, ApiRequest::post(&path, &client::new_key()?)).await?;
+        receivers.extend_from_slice(&answer.receivers);
+    }
+    Ok(receivers)
 }
