@@ -84,12 +84,12 @@ pub async fn test(
     let message = Message::test(Origin::of(context, view));
     let calls: Vec<_> =
         config.receivers.iter().map(|receiver| receiver.send(settings, &message, TEST_TIMEOUT)).collect();
-    let mut answer = Alerts::default();
-    for (receiver, result) in config.receivers.iter().zip(join_all(calls).await) {
-        let error = result.err().map(|failure| failure.text);
-        answer.receivers.push(AlertReceiver { error, ..receiver.shown() });
+    let mut tested = Alerts::default();
+    for (receiver, delivery) in config.receivers.iter().zip(join_all(calls).await) {
+        let error = delivery.failure.map(|failure| failure.text);
+        tested.receivers.push(AlertReceiver { error, answer: delivery.answer, ..receiver.shown() });
     }
-    Ok(answer)
+    Ok(tested)
 }
 
 async fn shown(client: &NodeClient, ledger: &Ledger, config: Config) -> Alerts {
@@ -102,7 +102,13 @@ async fn shown(client: &NodeClient, ledger: &Ledger, config: Config) -> Alerts {
     for receiver in &config.receivers {
         let id = receiver.id();
         let error = record.errors.get(&id).cloned();
-        receivers.push(AlertReceiver { pending: record.pending_for(&id).len(), error, ..receiver.shown() });
+        let answer = record.answers.get(&id).cloned();
+        receivers.push(AlertReceiver {
+            pending: record.pending_for(&id).len(),
+            error,
+            answer,
+            ..receiver.shown()
+        });
     }
     Alerts { receivers, ignore: config.ignore, open: record.open }
 }

@@ -10,6 +10,7 @@
 //! **Driven by:** a [`Watcher`] on every node, and the admin's requests in [`admin`].
 
 pub mod admin;
+mod answer;
 mod config;
 mod context;
 mod mail;

@@ -43,6 +43,8 @@ impl MajorityAlert {
         self.outbox.update(config, self.delay).await;
         self.tracker.observe(problems);
         let record = &mut self.outbox.record;
+        // Nobody is shown these, so the file keeps format 1.
+        record.answers.clear();
         let mut changes = self.tracker.ended(&record.open, |_| !view.has_quorum());
         if !view.has_quorum() && is_sender(context, view, config) {
             changes.extend(self.tracker.begun(&record.open));

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::config::Config;
 use crate::message::{self, Message, Origin};
-use crate::receiver::{Receiver, SendFailure};
+use crate::receiver::{Delivery, Receiver, SendFailure};
 use crate::record::Record;
 
 /// Time limit for a mail. A webhook has a shorter one of its own.
@@ -34,7 +34,7 @@ pub(crate) struct Outbox {
 #[derive(Default)]
 struct Sender {
     checksum: String,
-    call: Option<JoinHandle<Result<(), SendFailure>>>,
+    call: Option<JoinHandle<Delivery>>,
     /// What that call delivers.
     alerts: Vec<Alert>,
     backoff: Duration,
@@ -67,12 +67,17 @@ impl Outbox {
             let mut sender = known.unwrap_or_default();
             sender.checksum = checksum;
             if let Some(call) = sender.call.take_if(|call| call.is_finished()) {
-                match call.await.unwrap_or_else(|error| Err(error.to_string().into())) {
-                    Ok(()) => {
+                let delivery = call.await.unwrap_or_else(|error| Delivery::failed(error.to_string()));
+                match delivery.answer {
+                    Some(answer) => self.record.answers.insert(id.clone(), answer),
+                    None => self.record.answers.remove(&id),
+                };
+                match delivery.failure {
+                    None => {
                         sender.backoff = Duration::ZERO;
                         self.record.delivered(&id, &sender.alerts);
                     }
-                    Err(failure) => self.failed(receiver, &mut sender, failure, delay),
+                    Some(failure) => self.failed(receiver, &mut sender, failure, delay),
                 }
             }
             self.senders.insert(id, sender);

@@ -9,6 +9,7 @@ use node::webhooks::{AfterRefusal, AllowList, CallError, WebhookClient};
 use protocol::Webhook;
 use sha2::{Digest as _, Sha256};
 
+use crate::answer;
 use crate::mail::Mail;
 use crate::message::Message;
 
@@ -21,6 +22,20 @@ pub(crate) enum Receiver {
     Mail(Arc<Mail>),
     /// Gets no messages, only a request at regular intervals.
     Heartbeat(Arc<Webhook>),
+}
+
+/// What became of one call.
+#[derive(Default)]
+pub(crate) struct Delivery {
+    pub(crate) failure: Option<SendFailure>,
+    /// The start of the answer, as an admin may see it.
+    pub(crate) answer: Option<String>,
+}
+
+impl Delivery {
+    pub(crate) fn failed(failure: impl Into<SendFailure>) -> Self {
+        Self { failure: Some(failure.into()), answer: None }
+    }
 }
 
 pub(crate) struct SendFailure {
@@ -94,32 +109,27 @@ impl Receiver {
         allowed(settings).check(url).map(drop)
     }
 
-    pub(crate) async fn send(
-        &self,
-        settings: &Settings,
-        message: &Message,
-        timeout: Duration,
-    ) -> Result<(), SendFailure> {
+    pub(crate) async fn send(&self, settings: &Settings, message: &Message, timeout: Duration) -> Delivery {
         match tokio::time::timeout(timeout, self.call(settings, message)).await {
-            Ok(result) => result,
-            Err(_) => Err(format!("it did not answer within {} s", timeout.as_secs()).into()),
+            Ok(result) => result.unwrap_or_else(Delivery::failed),
+            Err(_) => Delivery::failed(format!("it did not answer within {} s", timeout.as_secs())),
         }
     }
 
-    async fn call(&self, settings: &Settings, message: &Message) -> Result<(), SendFailure> {
-        match self {
-            Self::Mail(mail) => mail.send(&allowed(settings), message).await?,
+    async fn call(&self, settings: &Settings, message: &Message) -> Result<Delivery, SendFailure> {
+        let (hook, answer) = match self {
+            Self::Mail(mail) => {
+                mail.send(&allowed(settings), message).await?;
+                return Ok(Delivery::default());
+            }
             Self::Webhook(hook) => {
-                client(settings)
-                    .await?
-                    .call(&hook.url, &message.delivery, message.webhook_body(hook))
-                    .await?;
+                let body = message.webhook_body(hook);
+                (hook, client(settings).await?.post(&hook.url, &message.delivery, body).await?)
             }
-            Self::Heartbeat(hook) => {
-                client(settings).await?.get(&hook.url).await?;
-            }
-        }
-        Ok(())
+            Self::Heartbeat(hook) => (hook, client(settings).await?.get(&hook.url).await?),
+        };
+        let failure = answer.status.err().map(SendFailure::from);
+        Ok(Delivery { failure, answer: answer::shown(&hook.url, &answer.text) })
     }
 }
 

@@ -21,6 +21,9 @@ pub(crate) struct Record {
     receivers: BTreeMap<String, String>,
     /// Why the last call to a receiver has failed, by its id.
     pub(crate) errors: BTreeMap<String, String>,
+    /// The start of a receiver's last answer, by its id. New in format 2.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) answers: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -36,6 +39,7 @@ impl Record {
         let now = config.receivers.iter().map(|receiver| (receiver.id(), receiver.checksum())).collect();
         let before = std::mem::replace(&mut self.receivers, now);
         self.errors.retain(|id, _| before.get(id) == self.receivers.get(id));
+        self.answers.retain(|id, _| before.get(id) == self.receivers.get(id));
         self.open.retain(|alert| !config.ignores(&alert.code, &alert.subject));
         self.remove_pending(|_, id| config.receivers.iter().all(|receiver| receiver.id() != id));
         for receiver in &config.receivers {

@@ -12,20 +12,25 @@ use crate::receiver::Receiver;
 use crate::record::{PENDING_ALERTS, Record};
 use crate::tracker::{OPEN_ALERTS, Tracker};
 
-fn fixture(part: &str) -> Value {
-    serde_json::from_str::<Value>(include_str!("../../../tests/fixtures/alerts-1.json")).unwrap()[part].take()
-}
+const FORMATS: [&str; 2] = [
+    include_str!("../../../tests/fixtures/alerts-1.json"),
+    include_str!("../../../tests/fixtures/alerts-2.json"),
+];
 
 fn stored_fields() -> AlertFields {
-    serde_json::from_value(fixture("receivers")).unwrap()
+    let mut fixture: Value = serde_json::from_str(FORMATS[0]).unwrap();
+    serde_json::from_value(fixture["receivers"].take()).unwrap()
 }
 
 #[test]
-fn stored_alerts_of_format_1_are_read_whole() {
-    assert_eq!(api_types::to_json(&stored_fields()), fixture("receivers"));
-    assert_eq!(Config::parse(&stored_fields()).unwrap().receivers.len(), 3);
-    let record: Record = serde_json::from_value(fixture("record")).unwrap();
-    assert_eq!(api_types::to_json(&record), fixture("record"));
+fn each_format_is_read_whole() {
+    for text in FORMATS {
+        let fixture: Value = serde_json::from_str(text).unwrap();
+        let fields: AlertFields = serde_json::from_value(fixture["receivers"].clone()).unwrap();
+        let record: Record = serde_json::from_value(fixture["record"].clone()).unwrap();
+        assert_eq!(json!({"receivers": fields, "record": record}), fixture);
+        assert_eq!(Config::parse(&fields).unwrap().receivers.len(), 3);
+    }
 }
 
 #[test]

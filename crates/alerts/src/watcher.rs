@@ -6,7 +6,7 @@ use api_types::{Alert, ClusterProblem, NO_MAJORITY, Status, is_about_schedule};
 use node::NodeView;
 use node_services::limits::APPLY_PATIENCE;
 use protocol::WarningCode::{ScheduleFailed, ScheduleSkipped, ScheduleWaits};
-use protocol::secret::ALERT_RECORD;
+use protocol::secret::{ALERT_RECORD, ALERTS_FORMAT_2_LEVEL};
 use system::clock::wall_ms;
 
 use crate::Context;
@@ -133,6 +133,9 @@ impl Watcher {
             }
         };
         outbox.update(config, self.delay).await;
+        if newest.ledger.level() < ALERTS_FORMAT_2_LEVEL {
+            outbox.record.answers.clear();
+        }
         let open = &outbox.record.open;
         let mut changes = self.problems.ended(open, |alert| is_unknown(context, view, status, alert));
         changes.extend(self.problems.begun(open));

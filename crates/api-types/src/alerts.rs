@@ -52,6 +52,9 @@ objects! {
         pub pending: usize,
         /// Why the last delivery, or the test, has failed.
         pub error: Option<String>,
+        /// The start of the last answer of a webhook or heartbeat, without the words of its path.
+        #[serde(skip_serializing_if = "is_default")]
+        pub answer: Option<String>,
     }
 
     /// A problem that has begun or ended.

@@ -20,7 +20,7 @@ mod signature;
 mod tests;
 
 pub use allow_list::AllowList;
-pub use client::{CallError, WebhookClient};
+pub use client::{CallAnswer, CallError, WebhookClient};
 pub use message::from_template;
 pub(crate) use queue::WebhookFeed;
 pub use refusal::AfterRefusal;

@@ -39,10 +39,14 @@ async fn receive(State(inbox): State<Arc<Mutex<Inbox>>>, body: String) -> Status
     StatusCode::OK
 }
 
-async fn beat(State(inbox): State<Arc<Mutex<Inbox>>>) -> StatusCode {
+async fn beat(State(inbox): State<Arc<Mutex<Inbox>>>) -> (StatusCode, &'static str) {
     let mut inbox = inbox.lock();
     inbox.heartbeats += 1;
-    if inbox.refuses_heartbeats { StatusCode::GONE } else { StatusCode::OK }
+    if inbox.refuses_heartbeats {
+        (StatusCode::GONE, "/hush is gone")
+    } else {
+        (StatusCode::OK, "OK (not found)")
+    }
 }
 
 struct Cluster {
@@ -319,6 +323,21 @@ async fn a_corrected_receiver_hears_only_that_its_failure_is_over() {
         cluster.pass(90).await,
         ["Problem: node n2 is down", "Resolved: the webhook for alerts fails"]
     );
+}
+
+#[tokio::test]
+async fn the_admin_sees_the_start_of_an_answer() {
+    let mut cluster = Cluster::start().await;
+    cluster.call("PUT", "alerts", json!({"heartbeat": cluster.url})).await;
+    for (refuses, expected) in [(false, "OK (not found)"), (true, "/*** is gone")] {
+        cluster.inbox.lock().refuses_heartbeats = refuses;
+        let tested = cluster.call("POST", "nodes/n1/alerts/test?receiver=1", Value::Null).await;
+        assert_eq!(tested["receivers"][0]["answer"], expected, "{tested}");
+        assert_eq!(tested["receivers"][0]["error"].is_string(), refuses);
+        assert_eq!(cluster.pass(90).await, NOTHING);
+        assert_eq!(cluster.call("GET", "alerts", Value::Null).await["receivers"][1]["answer"], expected);
+    }
+    assert_eq!(cluster.inbox.lock().messages, NOTHING, "only the heartbeat was tested");
 }
 
 #[tokio::test]

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::http::{Request, StatusCode, header};
+use axum::body::Body;
+use axum::http::{Request, Response, StatusCode, header};
 use bytes::Bytes;
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Full};
 use http_callbacks::https;
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
@@ -19,11 +20,12 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::TokioExecutor;
 use protocol::Webhook;
+use reqwest::Url;
 use rustls::RootCertStore;
 use system::clock::wall_ms;
 
 use super::allow_list::{AllowList, not_allowed};
-use super::refusal::{self, AfterRefusal};
+use super::refusal::{self, AfterRefusal, BODY_BYTES, BODY_TIMEOUT};
 use super::{message, signature};
 use crate::settings::{Secret, WebhookSettings};
 
@@ -45,6 +47,15 @@ pub enum CallError {
     /// There was no answer.
     #[error("{0}")]
     Failed(String),
+}
+
+/// What a receiver has answered.
+#[derive(Debug)]
+pub struct CallAnswer {
+    /// An error unless it is 2xx.
+    pub status: Result<StatusCode, CallError>,
+    /// The start of the body, which may repeat the address.
+    pub text: String,
 }
 
 /// Makes calls to webhooks.
@@ -99,27 +110,30 @@ impl WebhookClient {
     pub async fn call(&self, url: &str, delivery: &str, body: Vec<u8>) -> Result<StatusCode, CallError> {
         let url = self.allow.check(url).map_err(CallError::NotAllowed)?;
         let request = self.request(url.as_str(), delivery, body).map_err(CallError::Failed)?;
-        self.send(&url, request).await
+        status_of(&url, self.send(request).await?).await
     }
 
-    /// Requests an address once with `GET`.
-    pub async fn get(&self, url: &str) -> Result<StatusCode, CallError> {
+    /// Makes a call once, and reads the start of its answer. That is only for admins: users could read internal servers with it.
+    pub async fn post(&self, url: &str, delivery: &str, body: Vec<u8>) -> Result<CallAnswer, CallError> {
+        let url = self.allow.check(url).map_err(CallError::NotAllowed)?;
+        let request = self.request(url.as_str(), delivery, body).map_err(CallError::Failed)?;
+        Ok(read_start(&url, self.send(request).await?).await)
+    }
+
+    /// The same with `GET`.
+    pub async fn get(&self, url: &str) -> Result<CallAnswer, CallError> {
         let url = self.allow.check(url).map_err(CallError::NotAllowed)?;
         let request = Request::get(url.as_str()).header(header::USER_AGENT, USER_AGENT).body(Full::default());
-        self.send(&url, request.map_err(|error| CallError::Failed(error.to_string()))?).await
+        let request = request.map_err(|error| CallError::Failed(error.to_string()))?;
+        Ok(read_start(&url, self.send(request).await?).await)
     }
 
-    async fn send(&self, url: &reqwest::Url, request: Request<Full<Bytes>>) -> Result<StatusCode, CallError> {
-        let response = match tokio::time::timeout(CALL_TIMEOUT, self.client.request(request)).await {
-            Err(_) => return Err(CallError::Failed("it did not answer within 10 s".to_string())),
-            Ok(Err(error)) => return Err(to_call_error(&error, self.has_no_authorities)),
-            Ok(Ok(response)) => response,
-        };
-        let status = response.status();
-        if status.is_success() {
-            return Ok(status);
+    async fn send(&self, request: Request<Full<Bytes>>) -> Result<Response<Body>, CallError> {
+        match tokio::time::timeout(CALL_TIMEOUT, self.client.request(request)).await {
+            Err(_) => Err(CallError::Failed("it did not answer within 10 s".to_string())),
+            Ok(Err(error)) => Err(to_call_error(&error, self.has_no_authorities)),
+            Ok(Ok(response)) => Ok(response.map(Body::new)),
         }
-        Err(CallError::Refused(status, refusal::read(url, response).await))
     }
 
     fn request(&self, url: &str, delivery: &str, body: Vec<u8>) -> Result<Request<Full<Bytes>>, String> {
@@ -132,6 +146,31 @@ impl WebhookClient {
         }
         request.body(Full::new(Bytes::from(body))).map_err(|error| error.to_string())
     }
+}
+
+async fn status_of(url: &Url, response: Response<Body>) -> Result<StatusCode, CallError> {
+    let status = response.status();
+    if status.is_success() {
+        return Ok(status);
+    }
+    Err(CallError::Refused(status, refusal::read(url, response).await))
+}
+
+async fn read_start(url: &Url, response: Response<Body>) -> CallAnswer {
+    let (head, mut body) = response.into_parts();
+    let mut start = Vec::new();
+    let read = async {
+        while start.len() < BODY_BYTES
+            && let Some(Ok(frame)) = body.frame().await
+        {
+            start.extend(frame.into_data().unwrap_or_default());
+        }
+    };
+    // The status counts, also if the body stalls.
+    let _ = tokio::time::timeout(BODY_TIMEOUT, read).await;
+    start.truncate(BODY_BYTES);
+    let text = String::from_utf8_lossy(&start).into_owned();
+    CallAnswer { status: status_of(url, Response::from_parts(head, start.into())).await, text }
 }
 
 /// Finds the cause among those of a failed request.

@@ -13,10 +13,10 @@ use super::chat::Chat;
 const LONGEST_PAUSE: Duration = Duration::from_secs(3_600);
 /// The same for an address of Discord without a version of its API, whose `Retry-After` may count milliseconds.
 const LONGEST_UNSURE_PAUSE: Duration = Duration::from_secs(60);
-/// Most bytes that are read of the body of a 404.
-const BODY_BYTES: usize = 1 << 10;
+/// Most bytes that are read of the body of an answer.
+pub(super) const BODY_BYTES: usize = 1 << 10;
 /// Time limit for reading them.
-const BODY_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Discord's error code for a webhook that does not exist.
 const UNKNOWN_WEBHOOK: u64 = 10_015;
 

@@ -140,6 +140,11 @@ fn show(alerts: &Alerts) -> Result<(), Failure> {
         rows.push(row![receiver.kind, receiver.address, receiver.pending, cell(receiver.error.as_ref())]);
     }
     output::table(&rows)?;
+    for receiver in &alerts.receivers {
+        if let Some(answer) = &receiver.answer {
+            output::line(&safe(&format!("last answer of the {}: {answer}", receiver.kind)))?;
+        }
+    }
     if let Some(from) = alerts.receivers.iter().find_map(|receiver| receiver.from.as_ref()) {
         output::line(&safe(&format!("sender of mail: {from}")))?;
     }
@@ -169,7 +174,10 @@ async fn test(client: &Client, count: usize) -> Outcome {
         match test_from(client, node, &queries).await {
             Ok(receivers) => {
                 for receiver in &receivers {
-                    let result = receiver.error.as_deref().unwrap_or("delivered");
+                    let mut result = receiver.error.clone().unwrap_or("delivered".into());
+                    if let Some(answer) = &receiver.answer {
+                        result += &format!("; answer: {answer}");
+                    }
                     rows.push(row![node.name, receiver.kind, receiver.address, result]);
                     if receiver.error.is_some() {
                         exit = Exit::Error;
