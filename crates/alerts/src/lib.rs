@@ -19,6 +19,7 @@ mod message;
 mod outbox;
 mod receiver;
 mod record;
+mod reportable;
 mod store;
 #[cfg(test)]
 mod tests;

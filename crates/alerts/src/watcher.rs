@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use api_types::{Alert, ClusterProblem, NO_MAJORITY, Status, is_about_schedule};
+use api_types::{Alert, NO_MAJORITY, Status, is_about_schedule};
 use node::NodeView;
 use node_services::limits::APPLY_PATIENCE;
-use protocol::WarningCode::{ScheduleFailed, ScheduleSkipped, ScheduleWaits};
+use protocol::WarningCode::ScheduleFailed;
 use protocol::secret::{ALERT_RECORD, ALERTS_FORMAT_2_LEVEL};
-use system::clock::wall_ms;
 
 use crate::Context;
 use crate::config::Config;
@@ -15,6 +14,7 @@ use crate::majority::MajorityAlert;
 use crate::message::Origin;
 use crate::outbox::Outbox;
 use crate::record::Record;
+use crate::reportable::reportable;
 use crate::store;
 use crate::tracker::Tracker;
 
@@ -107,7 +107,7 @@ impl Watcher {
             return;
         }
         let status = context.status(&view).await;
-        let problems = reportable(&status, &self.config);
+        let problems = reportable(&status, &self.config, &record.open);
         let (majority, others) = problems.into_iter().partition(|problem| problem.code == NO_MAJORITY);
         self.majority.check(context, &view, &self.config, majority).await;
         // Without a leader, the state of the other nodes is out of date.
@@ -152,18 +152,6 @@ impl Watcher {
         outbox.send(&client.node.settings, config, &Origin::of(context, view), heartbeat);
         self.leadership = Some(Leadership { term: view.term, outbox });
     }
-}
-
-fn reportable(status: &Status, config: &Config) -> Vec<ClusterProblem> {
-    let mut problems = status.problems(wall_ms(), str::to_string);
-    // A schedule that waits also skips its times after some hours, which is no news.
-    problems.dedup_by(|next, first| {
-        first.code == ScheduleWaits.name()
-            && next.code == ScheduleSkipped.name()
-            && first.subject == next.subject
-    });
-    problems.retain(|problem| !config.ignores(&problem.code, &problem.subject));
-    problems
 }
 
 /// Whether the problem of an alert may only be out of sight.

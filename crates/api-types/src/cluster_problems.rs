@@ -30,11 +30,13 @@ pub struct ClusterProblem {
     pub advice: String,
     /// Whether `status` prints it as a warning, and not as a line of its overview.
     pub is_warning: bool,
+    /// The nodes that are down, and for which a schedule waits.
+    pub awaited_nodes: Vec<String>,
 }
 
 impl ClusterProblem {
     fn new(code: &str, subject: &str, text: String, advice: &str) -> Self {
-        Self { code: code.into(), subject: subject.into(), text, advice: advice.into(), is_warning: false }
+        Self { code: code.into(), subject: subject.into(), text, advice: advice.into(), ..Self::default() }
     }
 
     #[must_use]
@@ -110,7 +112,8 @@ impl Status {
         for warning in &self.warnings {
             let subject = warning.schedule.as_deref().unwrap_or_default();
             let problem = ClusterProblem::new(&warning.code, subject, warning.text.clone(), "");
-            problems.push(ClusterProblem { is_warning: true, ..problem });
+            let awaited_nodes = warning.awaited_nodes.clone();
+            problems.push(ClusterProblem { is_warning: true, awaited_nodes, ..problem });
         }
         problems
     }
@@ -242,7 +245,8 @@ pub fn unisolated(nodes: &[Node]) -> Option<String> {
 }
 
 /// The first names, if there are any.
-fn some_names(names: &[&str]) -> Option<String> {
+#[must_use]
+pub fn some_names(names: &[&str]) -> Option<String> {
     const NAMED: usize = 5;
     match names.len() {
         0 => None,

@@ -155,6 +155,9 @@ objects! {
         /// The name of the schedule, in a warning about its runs.
         #[serde(skip_serializing_if = "is_default")]
         pub schedule: Option<String>,
+        /// For `schedule-waits`: the nodes that are down, if no other one can start the run.
+        #[serde(skip_serializing_if = "is_default")]
+        pub awaited_nodes: Vec<String>,
     }
 
     /// What all processes of a running job use together.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use api_types::Warning;
 use calendar::Cron;
 use http_service::Caller;
-use master::Ledger;
+use master::{Ledger, PlacementReport};
 use node::NodeView;
 use protocol::limits::SLOT_LATE_MS;
 use protocol::{Job, JobId, JobState, Overlap, Schedule, ScheduleSpec, SlotOutcome, WarningCode};
@@ -80,7 +80,7 @@ pub(super) fn after_edit(context: &ApiContext, view: &NodeView, schedule: &Sched
     let text = format!(
         "job {} holds up the schedule, and keeps the old definition ({}); end it with `{}`",
         run.job.id,
-        run.cause(context, view),
+        cause_in(&nodes::why(context, &run.job, view)),
         run.cancel
     );
     Some(about(schedule, WarningCode::ScheduleWaits.with(text)))
@@ -101,9 +101,15 @@ pub(super) fn of_other_owner(caller: &Caller, old: &ScheduleSpec, new: &Schedule
 
 /// The cause takes a look at every node, so a warning that is only counted goes without it.
 fn stalled(context: &ApiContext, view: &NodeView, schedule: &Schedule, with_cause: bool) -> Vec<Warning> {
+    let mut awaited_nodes = Vec::new();
     let waits = match WaitingRun::of(&view.ledger, schedule) {
         Some(run) if run.is_late(context, &view.ledger, schedule) => {
-            let cause = if with_cause { run.cause(context, view) } else { String::new() };
+            let mut cause = String::new();
+            if with_cause {
+                let report = nodes::why(context, &run.job, view);
+                cause = cause_in(&report).into();
+                awaited_nodes = report.awaited;
+            }
             Some(format!(
                 "schedule {} is late; its run of {} is still waiting ({cause}). It starts when it can, unless you run `{}`",
                 schedule.spec.name,
@@ -114,9 +120,16 @@ fn stalled(context: &ApiContext, view: &NodeView, schedule: &Schedule, with_caus
         Some(_) => None,
         None => over_limit(&view.ledger, schedule),
     };
-    let mut warnings = Vec::from_iter(waits.map(|text| WarningCode::ScheduleWaits.with(text)));
-    warnings.extend(skipped::warning(&view.ledger, schedule));
-    warnings.into_iter().map(|warning| about(schedule, warning)).collect()
+    let mut warnings = Vec::new();
+    if let Some(text) = waits {
+        warnings.push(Warning { awaited_nodes, ..about(schedule, WarningCode::ScheduleWaits.with(text)) });
+    }
+    warnings.extend(skipped::warning(&view.ledger, schedule).map(|warning| about(schedule, warning)));
+    warnings
+}
+
+fn cause_in(report: &PlacementReport) -> &str {
+    report.text.trim_start_matches("waits: ")
 }
 
 fn about(schedule: &Schedule, warning: protocol::Warning) -> Warning {
@@ -166,10 +179,6 @@ impl WaitingRun {
             None => format!("understudy cancel {first}"),
         };
         Some(Self { first, job, cancel })
-    }
-
-    fn cause(&self, context: &ApiContext, view: &NodeView) -> String {
-        nodes::why(context, &self.job, view).text.trim_start_matches("waits: ").into()
     }
 
     fn is_late(&self, context: &ApiContext, ledger: &Ledger, schedule: &Schedule) -> bool {

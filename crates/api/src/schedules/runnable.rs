@@ -67,7 +67,7 @@ pub(super) async fn warning(context: &ApiContext, view: &NodeView, spec: &JobSpe
     }
     let nodes = match feasibility::able_nodes(context, spec).await {
         Ok(nodes) => nodes,
-        Err(warning) => return Some(warning),
+        Err(warning) => return Some(*warning),
     };
     let needs = Needs {
         submitter: spec.submitter.clone(),

@@ -135,6 +135,13 @@ impl Cluster {
         .await;
     }
 
+    /// Adds a schedule whose run is late, and which only `n2` could start.
+    async fn add_late_schedule(&self, name: &str) {
+        let schedule = json!({"cron": "@daily", "job": {"class": "echo", "nodes": ["n2"]}});
+        self.call("PUT", &format!("schedules/{name}"), schedule).await;
+        fire(&self.node, name);
+    }
+
     fn run_schedule(&self, outcome: Outcome) {
         fire(&self.node, "backup");
         let job = self.node.view().ledger.schedule("backup").unwrap().last_job.unwrap();
@@ -229,6 +236,31 @@ async fn a_run_that_waits_for_hours_is_one_alert_which_ends_with_the_schedule() 
     assert_eq!(cluster.pass(90).await, ["Problem: schedule backup is late"]);
     cluster.call("DELETE", "schedules/backup", Value::Null).await;
     assert_eq!(cluster.pass(90).await, ["Resolved: schedule backup is late"]);
+}
+
+#[tokio::test]
+async fn schedules_that_wait_for_a_dead_node_are_part_of_its_alert() {
+    let mut cluster = Cluster::start().await;
+    cluster.add_late_schedule("before").await;
+    assert_eq!(cluster.pass(90).await, ["Problem: schedule before is late"]);
+    cluster.set_alive(false);
+    cluster.add_late_schedule("first").await;
+    assert_eq!(cluster.pass(90).await, ["Problem: node n2 is down"]);
+    let alert = cluster.inbox.lock().messages[1]["alerts"][0].clone();
+    assert!(alert["text"].as_str().unwrap().ends_with("Schedules that wait for it: first"), "{alert}");
+
+    cluster.add_late_schedule("second").await;
+    cluster.fail_over().await;
+    // A new leader has no report of the node.
+    cluster.node.change_other(|other| {
+        other.offer = protocol::Offer::default();
+        other.load = protocol::Load::default();
+        other.level = None;
+    });
+    assert_eq!(cluster.pass(300).await, NOTHING);
+
+    cluster.call("PUT", "alerts", json!({"ignore": ["node-down"]})).await;
+    assert_eq!(cluster.pass(90).await, ["Problem: schedule first is late (and 1 more)"]);
 }
 
 #[tokio::test]

@@ -109,13 +109,15 @@ fn is_able(client: &NodeClient, nodes: &KnownNodes, node: &NodeLoad, spec: &JobS
 }
 
 /// The present nodes that could run this job by what they have reported, or why there is none. Empty if the nodes are unknown.
-pub async fn able_nodes(client: &NodeClient, spec: &JobSpec) -> Result<Vec<NodeId>, Warning> {
+pub async fn able_nodes(client: &NodeClient, spec: &JobSpec) -> Result<Vec<NodeId>, Box<Warning>> {
     let Ok(view) = client.view_with_reports(UNHEARD_TIMEOUT).await else { return Ok(Vec::new()) };
     let nodes = KnownNodes::of(&view);
     if !nodes.is_complete() {
         return Ok(Vec::new());
     }
-    warn(client, &nodes, spec).map_or(Ok(()), Err)?;
+    if let Some(warning) = warn(client, &nodes, spec) {
+        return Err(Box::new(warning));
+    }
     let able = nodes.roster.iter().filter(|node| is_able(client, &nodes, node, spec));
     Ok(able.map(|node| node.id).collect())
 }

@@ -57,6 +57,8 @@ pub struct PlacementReport {
     pub text: String,
     /// The node that runs the job, or would get it now.
     pub chosen: Option<NodeId>,
+    /// If no node that is up can run the queued job: the names of those that are down, and may be able to.
+    pub awaited: Vec<String>,
     /// A verdict on every node of the roster.
     pub nodes: Vec<NodeVerdict>,
 }
@@ -174,7 +176,10 @@ pub fn explain(job: &Job, ledger: &Ledger, cluster: &ClusterView<'_>, wall_ms: u
     };
     let runs_on = chosen.filter(|_| job.state == JobState::Running);
     let nodes = assessments.iter().map(|assessment| verdict(spec, assessment, runs_on)).collect();
-    PlacementReport { state: job.state, code, text, chosen, nodes }
+    let is_unservable =
+        job.state == JobState::Queued && explain_text::unservable_text(spec, cluster).is_some();
+    let awaited = if is_unservable { explain_failures::awaited_nodes(spec, cluster) } else { Vec::new() };
+    PlacementReport { state: job.state, code, text, chosen, awaited, nodes }
 }
 
 /// Returns true if the job has waited so long that the leader takes it unless another node has room.

@@ -60,17 +60,25 @@ pub(super) fn very_folder_text(spec: &JobSpec, present: &[&NodeLoad]) -> Option<
 
 /// Names the silent members that the job allows, and of which the leader knows no offer. Empty if there are none.
 pub(super) fn silent_remark(spec: &JobSpec, cluster: &ClusterView<'_>) -> String {
-    let wanted = &spec.extensions.nodes;
-    let mut names = Vec::new();
-    for node in cluster.roster.iter().filter(|node| !node.alive && !node.has_reported()) {
-        let name = (cluster.name)(node.id);
-        if (wanted.is_empty() || wanted.contains(&name)) && !spec.extensions.exclude_nodes.contains(&name) {
-            names.push(name);
-        }
-    }
+    let names = awaited_nodes(spec, cluster);
     match names.len() {
         0 => String::new(),
         1 => format!("; {} is silent, and may be able to run it when it is back", listed(&names)),
         _ => format!("; {} are silent, and may be able to run it when they are back", listed(&names)),
     }
+}
+
+/// The names of the nodes that are down and may be able to run the job. A new leader knows only their names.
+pub(super) fn awaited_nodes(spec: &JobSpec, cluster: &ClusterView<'_>) -> Vec<String> {
+    let wanted = &spec.extensions.nodes;
+    let mut names = Vec::new();
+    for node in cluster.roster.iter().filter(|node| !node.alive) {
+        let name = (cluster.name)(node.id);
+        let is_allowed =
+            (wanted.is_empty() || wanted.contains(&name)) && !spec.extensions.exclude_nodes.contains(&name);
+        if is_allowed && (!node.has_reported() || super::could_ever(spec, node)) {
+            names.push(name);
+        }
+    }
+    names
 }
