@@ -5,6 +5,7 @@ mod definition;
 pub(super) mod outcomes;
 pub(super) mod preview;
 pub(super) mod problems;
+mod replaced;
 pub(super) mod runnable;
 pub(super) mod runs;
 mod schedule_json;

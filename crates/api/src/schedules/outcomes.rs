@@ -5,9 +5,10 @@ use std::sync::Arc;
 use http_service::Problem;
 use node::NodeView;
 use node_services::retry::Lineage;
-use protocol::{FailureReason, Job, JobId, JobState, RecentSlot, Schedule, SlotOutcome};
+use protocol::{FailureReason, Job, JobId, JobState, Overlap, RecentSlot, Schedule, SlotOutcome};
 use text::{quoted, text_of_time};
 
+use super::replaced::ReplacedRuns;
 use super::runs;
 use super::schedule_json::SlotRun;
 use crate::context::ApiContext;
@@ -64,10 +65,12 @@ async fn read(
         // So many times were skipped that the slot of the last job is forgotten.
         ids.extend(schedule.last_job);
     }
+    let mut replaced = ReplacedRuns::default();
     for id in ids.into_iter().rev() {
         let job = find(context, view, id).await?;
         let batch = view.ledger.run_of(id);
-        let result = match (SlotRun::of(view, id, job.as_ref()).state, batch) {
+        let run = SlotRun::of(view, id, job.as_ref());
+        let result = match (run.state, batch) {
             (Some(JobState::Succeeded), _) => Ok(()),
             (Some(JobState::Failed), Some(batch)) => {
                 Err(format!("schedule {name} failed; see `understudy batch show {}`", batch.id))
@@ -79,7 +82,12 @@ async fn read(
             }
             (Some(JobState::Cancelled), _) => {
                 outcome.was_cancelled = true;
-                continue;
+                // A run that has only waited is a case of `schedule-waits`.
+                if schedule.spec.overlap != Overlap::Replace || !has_started(context, view, id).await? {
+                    continue;
+                }
+                let Some(result) = replaced.add(schedule, id, run.finished_ms) else { continue };
+                result
             }
             // A pipeline that is being retried no longer shows its failure.
             (_, Some(batch)) if batch.round > 1 => break,
@@ -93,6 +101,11 @@ async fn read(
 
 async fn find(context: &ApiContext, view: &NodeView, id: JobId) -> Result<Option<Arc<Job>>, Problem> {
     Ok(runs::jobs(context, view, vec![id]).await?.remove(&id))
+}
+
+async fn has_started(context: &ApiContext, view: &NodeView, id: JobId) -> Result<bool, Problem> {
+    let jobs = runs::jobs(context, view, view.ledger.jobs_of_slot(id)).await?;
+    Ok(jobs.values().any(|job| job.started_wall_ms.is_some()))
 }
 
 async fn has_successful_retry(context: &ApiContext, view: &NodeView, id: JobId) -> Result<bool, Problem> {

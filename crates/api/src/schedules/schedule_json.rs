@@ -156,7 +156,7 @@ pub(super) struct SlotRun {
     batch: Option<JobId>,
     pub(super) state: Option<JobState>,
     started_ms: Option<u64>,
-    finished_ms: Option<u64>,
+    pub(super) finished_ms: Option<u64>,
 }
 
 impl SlotRun {

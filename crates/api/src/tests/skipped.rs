@@ -134,6 +134,45 @@ async fn a_run_that_waits_at_the_next_time_shows_everywhere_with_its_cause_until
     }
 }
 
+/// Starts the run of `backup`, and replaces it after this time.
+fn replace_after(node: &FakeNode, span_ms: u64, starts: bool) {
+    if starts {
+        node.assign(last_job(node));
+    }
+    node.set_wall_ms(node.view().ledger.schedule("backup").unwrap().settled_ms + span_ms);
+    settle(node, span_ms - 1, 0);
+    fire(node, "backup");
+    settle(node, 0, 0);
+}
+
+#[tokio::test]
+async fn three_short_replaced_runs_are_a_failure() {
+    let (app, node) = start();
+    let schedule = json!({"cron": "@daily", "overlap": "replace", "job": {"class": "echo"}});
+    call(&app, "PUT /api/v1/schedules/backup", &[JSON], schedule.to_string()).await;
+    fire(&node, "backup");
+    let has_failed = async || warnings(&app).await.to_string().contains("3 runs in a row were replaced");
+    for _ in 0..4 {
+        replace_after(&node, HOUR_MS, true);
+    }
+    for _ in 0..4 {
+        replace_after(&node, 60_000, false);
+    }
+    for _ in 0..3 {
+        node.assign(last_job(&node));
+        call(&app, &format!("POST /api/v1/jobs/{}/cancel", last_job(&node)), &[JSON], String::new()).await;
+        assert_eq!(node.view().ledger.state(last_job(&node)), Some(protocol::JobState::Cancelled));
+        replace_after(&node, 60_000, false);
+    }
+    for _ in 0..3 {
+        assert!(!has_failed().await, "a daemon, runs that only wait, and those that a user has cancelled");
+        replace_after(&node, HOUR_MS - 1, true);
+    }
+    assert!(has_failed().await);
+    replace_after(&node, 24 * HOUR_MS, true);
+    assert!(!has_failed().await, "it has become a daemon");
+}
+
 /// Lets time pass without a new slot.
 fn settle(node: &FakeNode, span_ms: u64, missed: u64) {
     let ledger = node.view().ledger;
