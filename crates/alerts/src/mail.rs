@@ -69,9 +69,7 @@ impl Mail {
             text = text.replace(password, "***");
         }
         // The errors of TLS arrive only as text.
-        if text.contains("invalid peer certificate") {
-            text += "; a private authority must be known to the machine, or be in the node's SSL_CERT_FILE";
-        } else if text.contains("InvalidContentType") {
+        if text.contains("InvalidContentType") {
             text += "; for a port with STARTTLS, write smtp://";
         } else if self.may_be_wrong_sender(&error) {
             text += &format!("; if this user may not send as {}, choose the sender with --from", self.from);

@@ -45,8 +45,28 @@ pub(crate) struct SendFailure {
 }
 
 impl From<String> for SendFailure {
-    fn from(text: String) -> Self {
-        Self { text: text::safe(text::truncated(&text, ERROR_BYTES)), retry_after: Duration::ZERO }
+    fn from(error: String) -> Self {
+        let mut text = text::safe(text::truncated(&error, ERROR_BYTES));
+        if let Some(advice) = certificate_advice(&error) {
+            text += &format!("; {advice}");
+        }
+        Self { text, retry_after: Duration::ZERO }
+    }
+}
+
+/// What is left to do about a refused certificate. The errors of TLS arrive only as text.
+fn certificate_advice(error: &str) -> Option<&'static str> {
+    if !error.contains("invalid peer certificate") {
+        None
+    } else if error.contains("UnknownIssuer") || error.contains("BadSignature") {
+        Some("a private authority must be known to the machine, or be in the node's SSL_CERT_FILE")
+    } else if error.contains("CaUsedAsEndEntity") {
+        Some(
+            "the server's certificate is marked as an authority, as by a plain `openssl req -x509`; make a new one with \
+             `-addext basicConstraints=critical,CA:FALSE -addext subjectAltName=DNS:HOST`, for the server and the nodes' SSL_CERT_FILE",
+        )
+    } else {
+        http_service::certificate_fault(error)
     }
 }
 

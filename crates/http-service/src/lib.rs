@@ -65,7 +65,7 @@ pub use text::safe;
 pub use text_file::{read_text, read_text_from};
 pub use tls::{
     Authorities, Authority, CERTIFICATE_LIFETIME_MS, CERTIFICATE_PATH, Certificate, CertificateRequest,
-    Renewal,
+    Renewal, certificate_fault,
 };
 pub use token::{TOKEN_LEAST_BYTES, TOKEN_MOST_BYTES, Token};
 pub use token_list::{TokenList, parse_name};

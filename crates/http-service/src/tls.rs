@@ -284,10 +284,16 @@ fn verify_chain(
     }
 }
 
+/// What is wrong with a certificate, if an error of rustls names only a code.
+#[must_use]
+pub fn certificate_fault(text: &str) -> Option<&'static str> {
+    REFUSALS.iter().find(|(code, _)| text.contains(code)).map(|(_, why)| *why)
+}
+
 /// Replaces the texts of rustls that name only a code. Others stay as they are.
 pub(crate) fn explained(text: &str) -> String {
-    match REFUSALS.iter().find(|(code, _)| text.contains(code)) {
-        Some((_, why)) => format!("{BAD_CERTIFICATE}: {why}"),
+    match certificate_fault(text) {
+        Some(why) => format!("{BAD_CERTIFICATE}: {why}"),
         None if text.contains("InvalidContentType") => NO_TLS.to_string(),
         None => text.to_string(),
     }
