@@ -24,13 +24,22 @@ pub fn with_tls<R>(
     mut tcp: HttpConnector<R>,
     roots: RootCertStore,
 ) -> Result<HttpsConnector<HttpConnector<R>>, String> {
+    tcp.enforce_http(false);
+    with_tls_over(tcp, roots)
+}
+
+/// The same for another connector, such as a tunnel.
+pub fn with_tls_over<C>(connector: C, roots: RootCertStore) -> Result<HttpsConnector<C>, String> {
     let tls = ClientConfig::builder_with_provider(cryptography())
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
         .with_root_certificates(roots)
         .with_no_client_auth();
-    tcp.enforce_http(false);
-    Ok(HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().wrap_connector(tcp))
+    Ok(HttpsConnectorBuilder::new()
+        .with_tls_config(tls)
+        .https_or_http()
+        .enable_http1()
+        .wrap_connector(connector))
 }
 
 /// The cryptography provider for TLS.

@@ -15,7 +15,7 @@ pub use master::{Policy, ResourceUse, Retention, RunsJobs};
 pub use node_core::AnswerTimeouts;
 use protocol::limits;
 pub use recodex::settings::{BrokerLogFile, FrontEndApi, RecodexSettings};
-pub use webhooks::WebhookSettings;
+pub use webhooks::{WebhookProxy, WebhookSettings};
 
 /// Header by which a node reports that it runs the log store.
 pub const LOG_STORE_HEADER: &str = "understudy.logs";

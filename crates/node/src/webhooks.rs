@@ -13,6 +13,7 @@ mod allow_list;
 mod chat;
 mod client;
 mod message;
+mod proxy;
 mod queue;
 mod refusal;
 mod signature;

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use reqwest::{ClientBuilder, Proxy};
+use reqwest::{ClientBuilder, Proxy, Url};
 
 use super::refusal::PROXY_LOGIN;
 use super::{parse_server, root_cause};
@@ -13,8 +13,10 @@ use crate::tls;
 const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
 
 /// An HTTP proxy through which all requests of a client go.
+#[derive(Clone)]
 pub struct ForwardProxy {
     proxy: Proxy,
+    url: Url,
     /// Without user and password.
     address: String,
 }
@@ -27,7 +29,8 @@ impl FromStr for ForwardProxy {
         const FORM: &str = "must be http://HOST:PORT or http://USER:PASSWORD@HOST:PORT";
         let url =
             parse_server(text).ok().filter(|url| url.scheme() == "http" && url.path() == "/").ok_or(FORM)?;
-        Ok(Self { address: url.origin().ascii_serialization(), proxy: Proxy::all(url).map_err(|_| FORM)? })
+        let proxy = Proxy::all(url.clone()).map_err(|_| FORM)?;
+        Ok(Self { address: url.origin().ascii_serialization(), proxy, url })
     }
 }
 
@@ -37,7 +40,21 @@ impl std::fmt::Debug for ForwardProxy {
     }
 }
 
+impl PartialEq for ForwardProxy {
+    fn eq(&self, other: &Self) -> bool {
+        self.url == other.url
+    }
+}
+
+impl Eq for ForwardProxy {}
+
 impl ForwardProxy {
+    /// The address with user and password.
+    #[must_use]
+    pub fn reveal(&self) -> &str {
+        self.url.as_str()
+    }
+
     pub(super) fn apply(&self, client: ClientBuilder) -> ClientBuilder {
         client.proxy(self.proxy.clone()).connect_timeout(CONNECT_PATIENCE)
     }

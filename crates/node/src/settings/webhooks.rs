@@ -1,5 +1,7 @@
 //! Settings for calls to webhooks.
 
+use http_service::ForwardProxy;
+
 use super::Secret;
 use crate::webhooks::AllowList;
 
@@ -12,4 +14,15 @@ pub struct WebhookSettings {
     pub secrets: Vec<Secret>,
     /// Address of the web pages, for links in messages.
     pub pages: Option<String>,
+    /// The proxy for the names that the admin has listed.
+    pub proxy: Option<WebhookProxy>,
+}
+
+/// A forward proxy, and what is called through it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WebhookProxy {
+    /// Where it listens.
+    pub server: ForwardProxy,
+    /// The list of `webhooks.allow`. It stays the same for alerts, which may call any host.
+    pub hosts: AllowList,
 }

@@ -101,9 +101,14 @@ impl AllowList {
     }
 
     fn allows_name(&self, name: &str) -> bool {
+        self.names.contains(&NamePattern::Any) || self.lists_name(name)
+    }
+
+    /// Whether another entry than `*` allows this name.
+    pub(super) fn lists_name(&self, name: &str) -> bool {
         let name = name.trim_end_matches('.');
         self.names.iter().any(|pattern| match pattern {
-            NamePattern::Any => true,
+            NamePattern::Any => false,
             NamePattern::Exact(known) => known == name,
             NamePattern::Below(end) => name.len() > end.len() && name.ends_with(end),
         })

@@ -1,5 +1,5 @@
 //! Makes one call. The list of allowed hosts is checked here, at the last moment: the connector gets only allowed addresses, and
-//! nothing else resolves the name again. Redirects are not followed, and no proxy is used.
+//! nothing else resolves the name again. Redirects are not followed, and proxy variables are ignored.
 
 use std::future::Future;
 use std::io;
@@ -25,6 +25,7 @@ use rustls::RootCertStore;
 use system::clock::wall_ms;
 
 use super::allow_list::{AllowList, not_allowed};
+use super::proxy::ProxyClient;
 use super::refusal::{self, AfterRefusal, BODY_BYTES, BODY_TIMEOUT};
 use super::{message, signature};
 use crate::settings::{Secret, WebhookSettings};
@@ -33,7 +34,7 @@ const USER_AGENT: &str = concat!("understudy/", env!("CARGO_PKG_VERSION"));
 /// Time limit for a whole call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// An unused connection is closed after this time.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a call was not successful.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -62,6 +63,7 @@ pub struct CallAnswer {
 #[derive(Clone, Debug)]
 pub struct WebhookClient {
     client: Client<HttpsConnector<HttpConnector<GuardedResolver>>, Full<Bytes>>,
+    proxy: Option<ProxyClient>,
     allow: Arc<AllowList>,
     secrets: Vec<Secret>,
     has_no_authorities: bool,
@@ -85,10 +87,13 @@ impl WebhookClient {
         let allow = Arc::new(settings.allow.clone());
         let tcp = HttpConnector::new_with_resolver(GuardedResolver { allow: Arc::clone(&allow), lookup });
         let has_no_authorities = authorities.is_empty();
+        let proxy =
+            settings.proxy.as_ref().map(|proxy| ProxyClient::new(proxy, authorities.clone())).transpose()?;
         let connector = https::with_tls(tcp, authorities)?;
         let client = Client::builder(TokioExecutor::new()).pool_idle_timeout(IDLE_TIMEOUT).build(connector);
         Ok(Self {
             client,
+            proxy,
             allow,
             secrets: settings.secrets.clone(),
             has_no_authorities,
@@ -110,14 +115,14 @@ impl WebhookClient {
     pub async fn call(&self, url: &str, delivery: &str, body: Vec<u8>) -> Result<StatusCode, CallError> {
         let url = self.allow.check(url).map_err(CallError::NotAllowed)?;
         let request = self.request(url.as_str(), delivery, body).map_err(CallError::Failed)?;
-        status_of(&url, self.send(request).await?).await
+        status_of(&url, self.send(&url, request).await?).await
     }
 
     /// Makes a call once, and reads the start of its answer. That is only for admins: users could read internal servers with it.
     pub async fn post(&self, url: &str, delivery: &str, body: Vec<u8>) -> Result<CallAnswer, CallError> {
         let url = self.allow.check(url).map_err(CallError::NotAllowed)?;
         let request = self.request(url.as_str(), delivery, body).map_err(CallError::Failed)?;
-        Ok(read_start(&url, self.send(request).await?).await)
+        Ok(read_start(&url, self.send(&url, request).await?).await)
     }
 
     /// The same with `GET`.
@@ -125,15 +130,23 @@ impl WebhookClient {
         let url = self.allow.check(url).map_err(CallError::NotAllowed)?;
         let request = Request::get(url.as_str()).header(header::USER_AGENT, USER_AGENT).body(Full::default());
         let request = request.map_err(|error| CallError::Failed(error.to_string()))?;
-        Ok(read_start(&url, self.send(request).await?).await)
+        Ok(read_start(&url, self.send(&url, request).await?).await)
     }
 
-    async fn send(&self, request: Request<Full<Bytes>>) -> Result<Response<Body>, CallError> {
-        match tokio::time::timeout(CALL_TIMEOUT, self.client.request(request)).await {
-            Err(_) => Err(CallError::Failed("it did not answer within 10 s".to_string())),
-            Ok(Err(error)) => Err(to_call_error(&error, self.has_no_authorities)),
-            Ok(Ok(response)) => Ok(response.map(Body::new)),
-        }
+    async fn send(&self, url: &Url, request: Request<Full<Bytes>>) -> Result<Response<Body>, CallError> {
+        let response = match &self.proxy {
+            Some(proxy) if proxy.is_for(url) => proxy.request(request),
+            _ => self.client.request(request),
+        };
+        let error = match tokio::time::timeout(CALL_TIMEOUT, response).await {
+            Ok(Ok(response)) => return Ok(response.map(Body::new)),
+            Ok(Err(error)) => to_call_error(&error, self.has_no_authorities),
+            Err(_) => CallError::Failed("it did not answer within 10 s".to_string()),
+        };
+        Err(match (error, &self.proxy) {
+            (CallError::Failed(text), Some(proxy)) => CallError::Failed(proxy.explain(url, &text)),
+            (error, _) => error,
+        })
     }
 
     fn request(&self, url: &str, delivery: &str, body: Vec<u8>) -> Result<Request<Full<Bytes>>, String> {

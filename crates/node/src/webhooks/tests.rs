@@ -21,7 +21,7 @@ use super::client::{CallError, NameLookup, WebhookClient};
 use super::queue::{CallContext, WebhookCaller};
 use super::{AfterRefusal, AllowList, signature};
 use crate::requests::NodeRequest;
-use crate::settings::{Secret, WebhookSettings};
+use crate::settings::{Secret, WebhookProxy, WebhookSettings};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -61,7 +61,11 @@ async fn answer(State((heard, answers)): State<ReceiverState>, headers: HeaderMa
 
 fn settings(allow: &[&str]) -> WebhookSettings {
     let secrets = ["new key", "old key"].map(|key| Secret::new(key.to_string())).to_vec();
-    WebhookSettings { allow: AllowList::parse(allow.iter().copied()).unwrap(), secrets, pages: None }
+    WebhookSettings {
+        allow: AllowList::parse(allow.iter().copied()).unwrap(),
+        secrets,
+        ..WebhookSettings::default()
+    }
 }
 
 /// A client for which every name has these addresses.
@@ -105,6 +109,31 @@ async fn an_address_in_the_url_is_checked_without_a_lookup() {
     let url = format!("http://127.0.0.1:{}/", receiver.port);
     assert_eq!(client(&["127.0.0.1"], &[]).call(&url, "d", vec![]).await, Ok(StatusCode::OK));
     receiver.next().await;
+}
+
+#[tokio::test]
+async fn only_listed_names_with_tls_use_the_proxy() {
+    let refusals = [StatusCode::PROXY_AUTHENTICATION_REQUIRED, StatusCode::FORBIDDEN];
+    let mut proxy = Receiver::start(refusals.map(StatusCode::into_response).into()).await;
+    let mut settings = settings(&["*", "hooks.test", "*.chat.test", "127.0.0.1"]);
+    let server = format!("http://me:p%40ss@127.0.0.1:{}", proxy.port).parse().unwrap();
+    settings.proxy = Some(WebhookProxy { server, hosts: settings.allow.clone() });
+    let lookup: NameLookup = Arc::new(|_| Box::pin(async { Ok(Vec::new()) }));
+    let client = WebhookClient::with(&settings, lookup, RootCertStore::empty()).unwrap();
+    let error = async |url: &str| client.call(url, "d", vec![]).await.unwrap_err().to_string();
+
+    for (host, cause) in [("hooks.test", "needs a valid user"), ("a.chat.test", "does not allow")] {
+        let text = error(&format!("https://{host}/hush")).await;
+        assert!(text.contains(cause) && !text.contains("me:"), "{text}");
+        let (headers, _) = proxy.next().await;
+        assert_eq!(headers[header::HOST], format!("{host}:443"));
+        assert_eq!(headers[header::PROXY_AUTHORIZATION], "Basic bWU6cEBzcw==");
+    }
+    let plain = Receiver::start(vec![]).await;
+    for url in ["http://hooks.test/", "https://other.test/", &format!("https://127.0.0.1:{}/", plain.port)] {
+        assert!(error(url).await.contains("the proxy is used only for"), "{url}");
+    }
+    assert!(proxy.heard_nothing());
 }
 
 #[tokio::test]

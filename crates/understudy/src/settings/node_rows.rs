@@ -17,6 +17,7 @@ use std::path::PathBuf;
 
 use clap::Arg;
 use executor::{GpuSettings, ProgramClass};
+use http_service::ForwardProxy;
 use http_service::{Authorities, Reloaded, Role, TokenList};
 use node::pubsub::{SharedKinds, share_all};
 use node::settings::{AnswerTimeouts, Policy, RunsJobs, Secret, Times};
@@ -348,6 +349,10 @@ rows! {
     /// Address of the web pages, for links in messages
     WEBHOOK_PAGES: Option<String> = setting("webhooks.pages").flag(WEBHOOKS, "webhook-pages", "URL")
         .check_if_set(webhooks::pages);
+    /// Proxy for webhooks and the heartbeat: `http://[USER:PASSWORD@]HOST:PORT` [default: none]
+    ///
+    /// It is used only for `https://` and the names in `webhooks.allow`, other than by `*`.
+    WEBHOOK_PROXY: Option<ForwardProxy> = setting("webhooks.proxy").check_if_set(webhooks::proxy);
 
     /// For how long a problem must last, or be over, before an alert says so: `1s` to `1h` [default: 1m]
     ///

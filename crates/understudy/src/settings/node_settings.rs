@@ -8,7 +8,7 @@ use executor::Allocation;
 use node::own_address::Guess;
 use node::settings::{
     DiskSettings, LabSettings, RecodexSettings, Retention, RunsJobs, Settings, StoreSettings, Times,
-    WebhookSettings,
+    WebhookProxy, WebhookSettings,
 };
 use protocol::recodex::CLASS;
 
@@ -200,8 +200,11 @@ fn build(flags: &NodeFlags, values: &Values, role: Role, is_set_up: bool) -> Res
 }
 
 fn webhooks(values: &Values) -> Result<WebhookSettings, Failure> {
+    let allow = values.get(&row::WEBHOOK_ALLOW)?;
+    let proxy = values.get(&row::WEBHOOK_PROXY)?.map(|server| WebhookProxy { server, hosts: allow.clone() });
     Ok(WebhookSettings {
-        allow: values.get(&row::WEBHOOK_ALLOW)?,
+        allow,
+        proxy,
         secrets: values.get(&row::WEBHOOK_SECRETS)?,
         pages: values.get(&row::WEBHOOK_PAGES)?,
     })

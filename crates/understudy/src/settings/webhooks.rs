@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use http_service::ForwardProxy;
 use node::settings::Secret;
 use node::webhooks::AllowList;
 
@@ -21,6 +22,10 @@ pub(super) fn pages(url: String) -> Result<String, String> {
         true => Ok(url),
         false => Err(format!("must begin with http:// or https://, this is {url:?}")),
     }
+}
+
+pub(super) fn proxy(url: String) -> Result<ForwardProxy, String> {
+    url.parse().map_err(str::to_string)
 }
 
 /// Reads one key, or two in two lines while the key is being changed.
@@ -68,6 +73,22 @@ mod tests {
             let message = read(wrong).unwrap_err().message;
             assert!(message.contains("webhooks.secret_file") && !message.contains(old), "{message}");
         }
+    }
+
+    #[test]
+    fn the_password_of_a_proxy_is_never_shown() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |url: &str| {
+            std::fs::write(&file, format!("webhooks.proxy = {url:?}")).unwrap();
+            format!("{:?}", settings(&["--config", file.path().to_str().unwrap()]))
+        };
+        let valid = read("http://me:hush@proxy.test:3128");
+        assert!(valid.contains("http://proxy.test:3128") && !valid.contains("hush"), "{valid}");
+        let invalid = read("socks5://me:hush@proxy.test");
+        assert!(
+            invalid.contains("setting webhooks.proxy: must be") && !invalid.contains("hush"),
+            "{invalid}"
+        );
     }
 
     #[test]
