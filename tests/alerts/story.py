@@ -1,5 +1,6 @@
-"""Kills a worker, the leader and the majority, while a real mail server and a webhook listen on the switch."""
+"""Kills a worker, the leader and the majority, while a real mail server, a proxy and a webhook listen on the switch."""
 
+import asyncio
 import email
 import email.policy
 import json
@@ -33,13 +34,27 @@ webhook_hangs = threading.Event()
 
 
 class Mailbox:
+    """Has the rules of a strict Postfix and of Microsoft 365."""
+
+    at_once = 0
+
     async def handle_RCPT(self, server, session, envelope, address, options):
+        if not re.fullmatch(r"\[192\.0\.2\.[123]\]", session.host_name):
+            return "504 need fully-qualified hostname"
+        if session.authenticated and envelope.mail_from != USER:
+            return "553 sender not owned by user"
         if address.startswith("nobody@"):
             return "550 no such user"
         envelope.rcpt_tos.append(address)
         return "250 OK"
 
     async def handle_DATA(self, server, session, envelope):
+        if self.at_once == 3:
+            return "432 concurrent connections limit exceeded"
+        self.at_once += 1
+        # The time that a real server takes.
+        await asyncio.sleep(0.1)
+        self.at_once -= 1
         mails.append(email.message_from_bytes(envelope.content, policy=email.policy.default).get_content())
         return "250 OK"
 
@@ -120,14 +135,29 @@ def leader():
     return json.loads(understudy("status --json 2>/dev/null", code=None))["leader"] or leader()
 
 
-def start_receivers():
-    shell(f"ip link set lo up && ip address add {HOST}/24 dev switch")
+def certificate(name, is_authority):
     shell(
-        f"cd {FOLDER} && openssl req -x509 -newkey rsa:2048 -nodes -keyout mail.key -out mail.pem -subj /CN=mail "
-        f"-addext subjectAltName=IP:{HOST} -addext basicConstraints=critical,CA:FALSE"
+        f"cd {FOLDER} && openssl req -x509 -newkey rsa:2048 -nodes -keyout {name}.key -out {name}.pem -subj /CN={name} "
+        f"-addext subjectAltName=IP:{HOST},DNS:localhost -addext basicConstraints=critical,CA:{is_authority}"
     )
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    tls.load_cert_chain(FOLDER / "mail.pem", FOLDER / "mail.key")
+    tls.load_cert_chain(FOLDER / f"{name}.pem", FOLDER / f"{name}.key")
+    return tls
+
+
+def start_proxy(tls):
+    """Starts tinyproxy, and a webhook on the loopback of the switch, which no machine reaches directly."""
+    hidden = ThreadingHTTPServer(("127.0.0.1", 443), Webhook)
+    hidden.socket = tls.wrap_socket(hidden.socket, server_side=True)
+    threading.Thread(target=hidden.serve_forever, daemon=True).start()
+    (FOLDER / "proxy.conf").write_text(f"Listen {HOST}\nPort 3128\nBasicAuth anna hush\nLogLevel Error\n")
+    subprocess.Popen(["tinyproxy", "-d", "-c", FOLDER / "proxy.conf"])
+
+
+def start_receivers():
+    shell(f"ip link set lo up && ip address add {HOST}/24 dev switch")
+    tls = certificate("mail", "FALSE")
+    start_proxy(tls)
 
     def check(server, session, envelope, mechanism, given):
         return AuthResult(success=(given.login.decode(), given.password.decode()) == (USER, PASSWORD), handled=False)
@@ -136,6 +166,7 @@ def start_receivers():
     common = {"hostname": HOST, "server_hostname": "mail", "authenticator": check, "ready_timeout": 90}
     Controller(Mailbox(), port=587, tls_context=tls, require_starttls=True, auth_required=True, **common).start()
     Controller(Mailbox(), port=465, ssl_context=tls, auth_require_tls=False, **common).start()
+    Controller(Mailbox(), port=466, ssl_context=certificate("plain", "TRUE"), **common).start()
     Controller(Mailbox(), port=25, auth_require_tls=False, **common).start()
     webhook_answers.set()
     threading.Thread(target=ThreadingHTTPServer((HOST, 80), Webhook).serve_forever, daemon=True).start()
@@ -152,20 +183,25 @@ def set_up():
     for name in "abc":
         script = FOLDER / f"{name}.start"
         script.write_text(f"export SSL_CERT_FILE={FOLDER}/mail.pem\n{script.read_text()}")
-        if not IS_TIMED:
-            settings = next((FOLDER / name).rglob("node.toml"))
-            settings.write_text(f'{settings.read_text()}\n[alerts]\ndelay = "{DELAY}s"\n')
+        with next((FOLDER / name).rglob("node.toml")).open("a") as settings:
+            settings.write(f'\n[webhooks]\nallow = ["localhost"]\nproxy = "http://anna:hush@{HOST}:3128"\n')
+            if not IS_TIMED:
+                settings.write(f'[alerts]\ndelay = "{DELAY}s"\n')
     kill(*"abc")
     start(*"abc")
     leader()
     assert "STARTTLS" in try_server(f"smtp://{USER}@{HOST}:25", PASSWORD, 1)
     assert "write smtp://" in try_server(f"smtps://{USER}@{HOST}:587", PASSWORD, 1)
     assert "535" in try_server(f"smtp://{USER}@{HOST}", "hush, wrong", 1)
+    assert "CA:FALSE" in try_server(f"smtps://{HOST}:466", "", 1)
     assert mails == []
     try_server(f"smtp://{HOST}", "", 0)
     try_server(f"smtps://{USER}@{HOST}", PASSWORD, 0)
+    understudy("alert set --mail ops@example.org,lab@example.org")
+    understudy("alert test")
+    understudy("webhook test https://localhost/hush --webhook-form discord")
     understudy(
-        f"alert set --webhook - --webhook-form discord --heartbeat http://{HOST}/hush", stdin=f"http://{HOST}/hush"
+        f"alert set --webhook - --webhook-form discord --heartbeat http://{HOST}/hush", stdin="https://localhost/hush"
     )
     assert try_server(f"smtp://{USER}@{HOST}", PASSWORD, 0).count("delivered") == 9
     wait_for("the leader's heartbeat", lambda: len(heartbeats) > 3)
@@ -222,6 +258,9 @@ def fail_receivers():
     if IS_TIMED:
         wait_for("the timeout shows", lambda: "did not answer" in understudy("alert show"))
     print(understudy("alert show"), mails[-1], sep="\n")
+    wait_for("the others are told", lambda: says(mails, "Problem", "the mail for alerts fails"))
+    assert "[receiver-fails]" in understudy("status", on="b")
+    wait_for_heartbeats(2)
     webhook_answers.set()
     wait_for("the webhook gets it later", lambda: says(posts, "Problem", failed))
 

@@ -9,7 +9,7 @@ use crate::team::{Team, Visitor, token_file};
 
 #[test]
 fn mail_and_webhook_hear_of_a_dead_worker_leader_and_majority() {
-    if !tests::machines::can_run() {
+    if !tests::machines::can_run() || !tests::needs::installed("tinyproxy") {
         return;
     }
     let mut story = without_settings(tests::source::root().join("tests/alerts/run"));
