@@ -1,4 +1,4 @@
-//! Alerts of real clusters. The rules of when one is sent are tested in the package `api`, in virtual time.
+//! Alerts of real clusters. The rules of when one is sent are tested in the packages `api` and `alerts`, in virtual time.
 
 use serde_json::{Value, json};
 use tests::chat::Chats;
