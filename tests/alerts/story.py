@@ -180,6 +180,8 @@ def try_server(url, password, code):
 def set_up():
     assert "understudy alert set" in (FOLDER / "a.log").read_text()
     assert "SSL_CERT_FILE" in try_server(f"smtp://{USER}@{HOST}", PASSWORD, 1)
+    # On a busy machine, the restart below lasts long enough for an alert.
+    understudy("alert remove")
     for name in "abc":
         script = FOLDER / f"{name}.start"
         script.write_text(f"export SSL_CERT_FILE={FOLDER}/mail.pem\n{script.read_text()}")
