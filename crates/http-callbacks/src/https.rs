@@ -28,7 +28,7 @@ pub fn with_tls<R>(
     with_tls_over(tcp, roots)
 }
 
-/// The same for another connector, such as a tunnel.
+/// Adds TLS to any connector, such as a tunnel.
 pub fn with_tls_over<C>(connector: C, roots: RootCertStore) -> Result<HttpsConnector<C>, String> {
     let tls = ClientConfig::builder_with_provider(cryptography())
         .with_safe_default_protocol_versions()

@@ -125,7 +125,7 @@ impl WebhookClient {
         Ok(read_start(&url, self.send(&url, request).await?).await)
     }
 
-    /// The same with `GET`.
+    /// Requests an address once with `GET`, and reads the start of its answer for an admin.
     pub async fn get(&self, url: &str) -> Result<CallAnswer, CallError> {
         let url = self.allow.check(url).map_err(CallError::NotAllowed)?;
         let request = Request::get(url.as_str()).header(header::USER_AGENT, USER_AGENT).body(Full::default());
