@@ -130,10 +130,15 @@ impl Receiver {
     }
 
     pub(crate) async fn send(&self, settings: &Settings, message: &Message, timeout: Duration) -> Delivery {
-        match tokio::time::timeout(timeout, self.call(settings, message)).await {
-            Ok(result) => result.unwrap_or_else(Delivery::failed),
-            Err(_) => Delivery::failed(format!("it did not answer within {} s", timeout.as_secs())),
+        let mut failure = match tokio::time::timeout(timeout, self.call(settings, message)).await {
+            Ok(Ok(delivery)) => return delivery,
+            Ok(Err(failure)) => failure,
+            Err(_) => format!("it did not answer within {} s", timeout.as_secs()).into(),
+        };
+        if !matches!(self, Self::Mail(_)) && ignores_proxy(settings) {
+            failure.text += "; https_proxy is ignored, so name the proxy in webhooks.proxy if one is needed";
         }
+        Delivery::failed(failure)
     }
 
     async fn call(&self, settings: &Settings, message: &Message) -> Result<Delivery, SendFailure> {
@@ -151,6 +156,12 @@ impl Receiver {
         let failure = answer.status.err().map(SendFailure::from);
         Ok(Delivery { failure, answer: answer::shown(&hook.url, &answer.text) })
     }
+}
+
+/// Whether other programs on this machine would use a proxy, and this node does not.
+fn ignores_proxy(settings: &Settings) -> bool {
+    let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    settings.webhooks.proxy.is_none() && (is_set("https_proxy") || is_set("HTTPS_PROXY"))
 }
 
 /// An admin may name any host. Without tokens everybody is an admin, so the list for webhooks applies.
