@@ -78,3 +78,32 @@ pub(crate) trait Remaining {
         false
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use nix::unistd::gettid;
+
+    use super::*;
+
+    /// Processes that never end.
+    struct Endless;
+
+    impl Remaining for Endless {
+        fn reap_all(&mut self) -> bool {
+            false
+        }
+
+        fn pause(&mut self, timeout_ms: u16) {
+            std::thread::sleep(Duration::from_millis(timeout_ms.into()));
+        }
+    }
+
+    #[test]
+    fn a_busy_helper_gets_the_longer_wait() {
+        let began = Instant::now();
+        // A thread is always running when it reads its own state.
+        let killed = Endless.wait_for_helpers(|_| vec![gettid()]).unwrap();
+        assert_eq!(killed.count, 1);
+        assert!(began.elapsed() >= BUSY_HELPER_WAIT);
+    }
+}

@@ -4,6 +4,16 @@ use protocol::WarningCode;
 
 use super::*;
 
+/// A program that leaves Python's resource tracker behind. It exits only when the tracker has read from its pipe, because on a
+/// busy machine the tracker takes longer to start than a helper gets to end.
+const WITH_RESOURCE_TRACKER: &str = "
+import fcntl, multiprocessing.resource_tracker, termios, time
+multiprocessing.get_context('spawn').Lock()
+pipe = multiprocessing.resource_tracker.getfd()
+while any(fcntl.ioctl(pipe, termios.FIONREAD, bytes(4))):
+    time.sleep(0.01)
+";
+
 /// Asserts that the job succeeds with just this warning, whose text contains `part`.
 fn assert_warns(fixture: &Fixture, spec: JobSpec, code: WarningCode, part: &str) {
     let outcome = fixture.run_to_end(1, spec);
@@ -27,10 +37,7 @@ fn killed_processes_are_named_but_not_helpers_that_end_by_themselves() {
     assert_silent(&fixture, sh("true & wait"));
     assert_silent(&fixture, sh("sleep 600 & kill -9 $!"));
     assert_silent(&fixture, sh("#!/bin/bash\nexec > >(tee /dev/null)\necho line"));
-    assert_silent(
-        &fixture,
-        job("python", "import multiprocessing\nmultiprocessing.get_context('spawn').Lock()"),
-    );
+    assert_silent(&fixture, job("python", WITH_RESOURCE_TRACKER));
     let timed_out = fixture.run_to_end(1, JobSpec { timeout_ms: Some(200), ..sh("setsid sleep 600 & wait") });
     assert!(timed_out.warnings.is_empty(), "{timed_out:?}");
 }
