@@ -351,7 +351,7 @@ rows! {
         .check_if_set(webhooks::pages);
     /// Proxy for webhooks and the heartbeat: `http://[USER:PASSWORD@]HOST:PORT` [default: none]
     ///
-    /// It is used only for `https://` and the names in `webhooks.allow`, other than by `*`.
+    /// It is used only for `https://` addresses whose host is listed in `webhooks.allow`. A bare `*` does not count.
     WEBHOOK_PROXY: Option<ForwardProxy> = setting("webhooks.proxy").check_if_set(webhooks::proxy);
 
     /// For how long a problem must last, or be over, before an alert says so: `1s` to `1h` [default: 1m]
